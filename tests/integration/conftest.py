@@ -1,7 +1,9 @@
-"""Servers that several tests use: each is started once, by the first that wants it."""
+"""Servers and surroundings that several files use."""
 
 from __future__ import annotations
 
+import gc
+import os
 from collections.abc import Iterator
 
 import pytest
@@ -11,7 +13,16 @@ from servers.postgres import Postgres
 from kit.needs import missing, started
 
 
-def serving_kafka(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KafkaBroker]:
+@pytest.fixture(scope="module", autouse=True)
+def small_heap() -> None:
+    """Many tests collect garbage, and would search all that earlier files have imported and cached."""
+    gc.collect()
+    gc.freeze()
+
+
+@pytest.fixture(scope="module")
+def broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KafkaBroker]:
+    """A Kafka broker for one file, because four idle minutes take as much CPU as a start."""
     if not (CACHE / "jars").is_dir():
         missing("there is no Kafka")
     made = started(lambda: KafkaBroker(tmp_path_factory.mktemp("kafka")))
@@ -21,24 +32,22 @@ def serving_kafka(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KafkaBro
 
 
 @pytest.fixture(scope="session")
-def broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KafkaBroker]:
-    """A Kafka broker that all files share, so each test needs its own topic names."""
-    yield from serving_kafka(tmp_path_factory)
-
-
-@pytest.fixture
-def own_broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KafkaBroker]:
-    """For a test that cannot choose its topic names."""
-    yield from serving_kafka(tmp_path_factory)
-
-
-@pytest.fixture(scope="session")
 def postgres() -> Iterator[Postgres]:
     """A PostgreSQL server."""
     made = started(Postgres)
     made.start()
     yield made
     made.close()
+
+
+@pytest.fixture(scope="module")
+def without_pandas(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    """Child processes lack pandas, as with rainband[sql]. Arrow would import it, which is a third of their start."""
+    folder = tmp_path_factory.mktemp("hidden")
+    (folder / "pandas.py").write_text("raise ModuleNotFoundError('there is no pandas', name='pandas')")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("PYTHONPATH", str(folder), prepend=os.pathsep)
+        yield
 
 
 @pytest.fixture(scope="module")

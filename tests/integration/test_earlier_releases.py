@@ -7,10 +7,12 @@ from servers.kafka import CACHE
 from kit.needs import missing
 from kit.releases import check_letters, check_position, check_shop, sample_fixture
 
+pytestmark = pytest.mark.usefixtures("without_pandas")
 shop = sample_fixture("shop.zip", is_costly=True)
-changes = sample_fixture("changes.zip", is_costly=True)
 sources = sample_fixture("sources.zip", is_costly=True)
-steps = sample_fixture("steps.zip", is_costly=True)
+# The unit tests continue these jobs from the savepoints of all releases.
+changes = sample_fixture("changes.zip", is_costly=True, takes_oldest=False)
+steps = sample_fixture("steps.zip", is_costly=True, takes_oldest=False)
 chains = sample_fixture("chains.zip", is_costly=True)
 
 SOURCES = "iterable webhook postgres_growing mariadb_growing postgres_changes kafka redis rabbitmq mqtt".split()

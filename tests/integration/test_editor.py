@@ -12,11 +12,13 @@ from contextlib import closing, suppress
 from pathlib import Path
 
 import pytest
+from integration.test_editor_guide import Steps
 
 from kit.browser import PATIENCE_S, Browser, chromium
 from kit.editing import User, rainband_edit
 from kit.own_network import own_network
 
+pytestmark = pytest.mark.usefixtures("without_pandas")
 MARKUP = "<img src=x onerror=alert(1)>'\""
 
 
@@ -148,6 +150,16 @@ def test_trending_tags_are_built_without_sql_deployed_and_changed(user, served, 
     until_stored(folder / "again.db", counts([*english, later[1]]))
     for name in ("again", "trending-tags"):
         assert served.post(f"/api/topologies/{name}/kill", {"wait_s": 0})[0] == 200
+
+
+def test_the_flow_of_the_guide_is_drawn_as_written(user, served):
+    user.browser.open(served.page)
+    Steps(user).draw_the_flow()
+    assert len({row["region"] for row in user.rows()}) == 4
+    user.click("Save")
+    text = Path(served.flows, "shop.sql").read_text()
+    assert "INTERVAL 2 SECOND" in text
+    assert "shop.db" in text
 
 
 def test_a_starting_flow_is_changed_with_the_keyboard_and_by_dragging(user, served):

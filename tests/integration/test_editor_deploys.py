@@ -16,6 +16,7 @@ from kit.browser import PATIENCE_S, Browser, chromium
 from kit.editing import User, rainband_edit
 from kit.own_network import own_network
 
+pytestmark = pytest.mark.usefixtures("without_pandas")
 NAME, TOPOLOGY = "my shop", "my-shop"
 STAGES = ("checking", "submitting", "loading", "starting")
 LONG = bool(os.environ.get("RAINBAND_LONG"))

@@ -1,9 +1,12 @@
 """The guide to the editor works as written, in a real browser."""
 
 import contextlib
+import os
 import re
 import sqlite3
 from pathlib import Path
+
+import pytest
 
 from kit.browser import Browser, chromium
 from kit.connectors import until
@@ -11,6 +14,7 @@ from kit.editing import User, rainband_edit
 from kit.own_network import own_network
 from kit.pages import DOCS, LIMIT_S
 
+pytestmark = pytest.mark.usefixtures("without_pandas")
 STEPS = (DOCS / "guide" / "editor.md").read_text().partition("\nrainband edit flows\n")[2]
 QUICK = "-ctopology.checkpoint.interval.secs=0.2"
 
@@ -24,25 +28,38 @@ def counts_of_windows(database: Path) -> list[int]:
     return []
 
 
-def test_a_reader_builds_deploys_and_changes_a_flow_in_the_editor(tmp_path, monkeypatch):
+class Steps:
     """Clicks the words in bold and enters the words in backticks, in the order in which the page has them."""
+
+    def __init__(self, user):
+        self.user = user
+        self.to_click = iter(re.findall(r"\*\*(.+?)\*\*", STEPS))
+        self.to_enter = iter(re.findall(r"`(\w+)`", STEPS))
+
+    def click(self, times):
+        for _ in range(times):
+            self.user.click(next(self.to_click))
+
+    def draw_the_flow(self):
+        self.user.enter("name", next(self.to_enter))
+        self.click(4)
+        self.user.enter("size", next(self.to_enter))
+        self.user.select("size unit", next(self.to_enter).removesuffix("s"))
+        self.click(3)
+
+
+@pytest.mark.skipif(not os.environ.get("RAINBAND_LONG"), reason="test_editor.py has these steps; set RAINBAND_LONG=1")
+def test_a_reader_builds_deploys_and_changes_a_flow_in_the_editor(tmp_path, monkeypatch):
     monkeypatch.setattr("kit.browser.PATIENCE_S", LIMIT_S)
     program, flows = chromium(), tmp_path / "flows"
-    to_click = iter(re.findall(r"\*\*(.+?)\*\*", STEPS))
-    to_enter = iter(re.findall(r"`(\w+)`", STEPS))
     with own_network(), rainband_edit(flows, tmp_path, QUICK) as editor, Browser(program) as browser:
         user = User(browser)
-
-        def click(times):
-            for _ in range(times):
-                user.click(next(to_click))
+        steps = Steps(user)
+        click, to_click, to_enter = steps.click, steps.to_click, steps.to_enter
 
         browser.open(editor.page)
-        user.enter("name", next(to_enter))
-        click(4)
-        user.enter("size", next(to_enter))
-        user.select("size unit", next(to_enter).removesuffix("s"))
-        click(5)
+        steps.draw_the_flow()
+        click(2)
         browser.until_true("document.querySelectorAll('.results .legend li').length === 4")
         until(lambda: 20 in counts_of_windows(flows / "shop.db"))
 

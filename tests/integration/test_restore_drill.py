@@ -23,6 +23,7 @@ from kit.chaos import Arena, wait
 from rainband.cli.main import run
 from rainband.supervisor import processes
 
+pytestmark = pytest.mark.usefixtures("without_pandas")
 CODE = Path(__file__).parent / "project" / "drilled.py"
 NAMES = ("classes", "streams", "sql")
 PLAYERS = 12

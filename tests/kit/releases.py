@@ -36,15 +36,15 @@ def surface_today(*arguments):
     return parse(subprocess.check_output([sys.executable, PROMISES / "surface.py", *arguments], env=source, text=True))
 
 
-def sample_fixture(name, *, is_costly=False):
+def sample_fixture(name, *, is_costly=False, takes_oldest=True):
     """A fixture that unpacks that archive of each release into the current directory, which is a new one.
 
-    The jobs that made it can be imported meanwhile. Costly tests take only the oldest and the newest archive, unless
-    RAINBAND_LONG is set.
+    The jobs that made it can be imported meanwhile. Costly tests take only the newest archive and, with
+    `takes_oldest`, the oldest, unless RAINBAND_LONG is set.
     """
     archives = sorted(PROMISES.glob(f"releases/*/{name}"), key=lambda path: RELEASES.index(path.parent.name))
     if is_costly and not os.environ.get("RAINBAND_LONG"):
-        del archives[1:-1]
+        del archives[1 if takes_oldest else 0 : -1]
 
     @pytest.fixture(params=archives, ids=lambda path: path.parent.name)
     def unpacked(request, tmp_path, monkeypatch):

@@ -25,9 +25,9 @@ def test_each_page_that_needs_a_server_has_a_test():
     assert {f"test_{name.replace('-', '_')}" for name in pages} <= globals().keys()
 
 
-def test_kafka(own_broker, tmp_path):
-    own_broker.create_topic("orders", 1)
-    follow("kafka", tmp_path, "localhost:9092", own_broker.servers)
+def test_kafka(broker, tmp_path):
+    broker.create_topic("orders", 1)
+    follow("kafka", tmp_path, "localhost:9092", broker.servers)
 
 
 def test_postgres_changes(tmp_path):

@@ -4,6 +4,7 @@ import json
 import re
 from pathlib import Path
 
+import pytest
 import sqlalchemy
 from confluent_kafka import Producer
 
@@ -11,6 +12,7 @@ from kit.queries import moment
 from rainband import LocalCluster
 from rainband.cli.submit import load_target
 
+pytestmark = pytest.mark.usefixtures("without_pandas")
 PAGE = Path(__file__).parents[3] / "docs" / "reference" / "sql" / "queries.md"
 FUNCTION = "def tidy(item: str) -> str:\n    return item.lower()\n"
 
@@ -38,7 +40,7 @@ def test_windows_and_totals_are_exact_with_a_kill_and_a_bad_message(broker, post
             exists = sqlalchemy.inspect(connection).has_table(table)
             return sorted(map(tuple, connection.exec_driver_sql(f"SELECT * FROM {table}"))) if exists else []
 
-    with LocalCluster(processes=True, secrets={"shop-database": postgres.url}) as cluster:
+    with LocalCluster(processes=True, supervisors=1, secrets={"shop-database": postgres.url}) as cluster:
         running = cluster.submit(load_target(str(tmp_path / "sales.sql"), (), {}, None))
         send(range(90))
         running.wait_until(lambda _: bool(rows("sql_sales")), 120)

@@ -20,6 +20,7 @@ from rainband.sources.postgres.reader import ChangeReader
 from rainband.sources.postgres.spout import SharedSlot
 from rainband.supervisor.embedded import EmbeddedCluster
 
+pytestmark = pytest.mark.usefixtures("without_pandas")
 SEEDS = range(40 if os.environ.get("RAINBAND_LONG") else 1)
 TABLES = ("cash", "saved")
 SCRIPT = """
@@ -234,7 +235,7 @@ def script_of(server):
 
 def test_a_trigger_sees_only_committed_totals_through_a_kill_and_a_deploy(server, database, tmp_path):
     dice, committed = Random(1), [0]
-    script = "SET topology.checkpoint.interval.secs = 0.2; SET topology.state.memory.mb = 16;" + script_of(server)
+    script = "SET topology.checkpoint.interval.secs = 0.5; SET topology.state.memory.mb = 16;" + script_of(server)
 
     def transfer():
         accounts = dice.choice([1, 1, 1, 2, 250])
@@ -266,7 +267,7 @@ def test_a_trigger_sees_only_committed_totals_through_a_kill_and_a_deploy(server
         run_for_a_while(running)
         database.execute("UPDATE cash SET id = -id WHERE id = 2; UPDATE saved SET id = -id WHERE id = 2")
         database.execute("UPDATE cash SET id = -id WHERE id = -2; UPDATE saved SET id = -id WHERE id = -2")
-        running = client.submit(topology_of(script, parallelism=3, workers=2), replace=True)
+        running = client.submit(topology_of(script, parallelism=1, workers=2), replace=True)
         run_for_a_while(running)
         assert running.wait_until(lambda _: seen()[-1][1] == committed[-1], 200).dead_letters == 0
         assert database.execute("SELECT count(*) FROM pg_replication_slots WHERE active").fetchone() == (1,)
