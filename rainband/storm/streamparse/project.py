@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import contextlib
 import re
-import runpy
 import sys
 from collections.abc import Mapping
+from importlib.machinery import ModuleSpec, SourceFileLoader
+from importlib.util import module_from_spec
 from pathlib import Path
 from typing import Any
 
@@ -131,8 +132,16 @@ def _topology_class(file: Path, root: Path, source: Path) -> type[dsl.Topology]:
 
 
 def _run_in(folder: Path, file: Path) -> dict[str, Any]:
-    with contextlib.chdir(folder):
-        return runpy.run_path(str(file), run_name=TOPOLOGY_MODULE)
+    """Not with runpy, whose modules have no spec. Since Python 3.15, each traceback through one warns about that."""
+    module = module_from_spec(ModuleSpec(TOPOLOGY_MODULE, SourceFileLoader(TOPOLOGY_MODULE, str(file))))
+    module.__file__ = str(file)
+    sys.modules[TOPOLOGY_MODULE] = module  # where dataclasses look for it
+    try:
+        with contextlib.chdir(folder):
+            exec(compile(file.read_bytes(), file, "exec", dont_inherit=True), vars(module))  # noqa: S102
+    finally:
+        del sys.modules[TOPOLOGY_MODULE]  # so that its classes are pickled by value
+    return dict(vars(module))
 
 
 def _add(builder: StormBuilder, spec: dsl.Spec, settings: Mapping[str, Any], environment: str | None) -> None:
