@@ -130,7 +130,7 @@ class Content:
         zeros = 0
         while piece and not piece.lstrip(b"\0"):
             zeros += len(piece)
-            if not self.compression:
+            if not self.compression and hasattr(os, "SEEK_DATA"):  # which some of conda's Pythons lack
                 with suppress(OSError, ValueError):  # not every file knows where its holes are
                     zeros = self.file.seek(zeros, os.SEEK_DATA)
             piece = self._piece(PIECE)
