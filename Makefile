@@ -29,6 +29,7 @@ PYTHON ?= $(shell for p in python3 python3.13 python3.12 python3.11 python3.14 p
 PYTHONS ?= python3.11 python3.12 python3.13 python3.14
 NEWEST := 3.14
 BIN := .venv/bin
+BEAM_PYTHON ?= $(BIN)/python
 export JOBS ?= 2
 # Benchmarks measure the build that a wheel has.
 export RAINBAND_OPT ?= $(if $(filter bench release,$(MAKECMDGOALS)),3,1)
@@ -139,7 +140,7 @@ clean:
 
 # Beam holds back pyarrow and protobuf, so it has an environment of its own. That finds all other packages in .venv.
 .venv/beam/made: .venv/tools tests/beam/requirements.txt tests/beam/constraints.txt
-	@$(BIN)/python -m venv --clear --without-pip .venv/beam
+	@$(BEAM_PYTHON) -m venv --clear --without-pip .venv/beam
 	@$(BIN)/uv pip install --quiet --python .venv/beam/bin/python --no-deps -r tests/beam/constraints.txt
 	@for site in .venv/beam/lib/python*/site-packages; do echo "$(CURDIR)/.venv/$${site#.venv/beam/}" > $$site/outer.pth; done
 	@touch $@
