@@ -43,6 +43,7 @@ RUFF = Stage(
 )
 MYPY = Stage("mypy", f"{BIN}/mypy")
 KILL = "tests/integration/test_exactly_once.py::test_counts_are_exact_whatever_is_killed"
+IN_PROCESS = "tests/examples tests/unit"
 REAL_PROCESSES = "tests/faults tests/integration"
 QUICK_STORES = (
     "tests/stores/quick tests/stores/test_cassandra.py::test_kills_and_deploys"
@@ -125,9 +126,9 @@ def full() -> list[Step]:
     ]
     # With a lower priority than this, one long simulation could wait for the cores until it times out.
     computing = [
-        Stage("slow tests", f"nice -n 5 {BUILT} {BY_TEST} {patient} -m slow tests/examples tests/unit"),
+        Stage("slow tests", f"nice -n 5 {BUILT} {BY_TEST} {patient} -m slow {IN_PROCESS}"),
         Stage("simulations", f"nice -n 5 {PLAIN} {patient} tests/simulation"),
-        Stage("uncompiled tests", f"nice -n 5 {ON_NEWEST} {patient} -m 'not slow' tests/examples tests/unit"),
+        Stage("uncompiled tests", f"nice -n 5 {ON_NEWEST} {BY_TEST} {patient} -m 'not slow' {IN_PROCESS}"),
         Stage("Beam, its own tests", f"{beams_own(beams_quick)} -k 'not with_sdf'"),
     ]
     preparing = [Stage("Beam's libraries", "make .venv/beam/made"), Stage("newest Python", "make .venv/newest/made")]
