@@ -68,6 +68,13 @@ def pytest_runtest_makereport():
 pytest_make_collect_report = pytest_runtest_makereport
 
 
+@pytest.fixture(scope="module", autouse=True)
+def small_heap() -> None:
+    """Many tests collect garbage, and would search all that earlier files have imported and cached."""
+    gc.collect()
+    gc.freeze()
+
+
 @pytest.fixture
 def unprivileged():
     """Permissions of files hold during this test, even for root."""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import gc
 import os
 from collections.abc import Iterator
 
@@ -11,13 +10,6 @@ from servers.kafka import CACHE, KafkaBroker
 from servers.postgres import Postgres
 
 from kit.needs import missing, started
-
-
-@pytest.fixture(scope="module", autouse=True)
-def small_heap() -> None:
-    """Many tests collect garbage, and would search all that earlier files have imported and cached."""
-    gc.collect()
-    gc.freeze()
 
 
 @pytest.fixture(scope="module")
