@@ -101,6 +101,9 @@ def test_only_classes_with_hooks_are_left_to_copy_and_pickle():
         (defaultdict(int), defaultdict(list)),
         (Counter("ab"), Counter("ba")),
         ({1}, {1.0}),
+        ({1: 1}, {1: True}),
+        ({1: 1}, {True: 1}),
+        ({1: 2, 2: 1}, {2: 1, 1: 2}),
         (Model(), Model(part=None)),
         (numpy.zeros(2), -numpy.zeros(2)),
         (numpy.zeros(2), numpy.zeros(2, int)),
@@ -110,6 +113,35 @@ def test_only_classes_with_hooks_are_left_to_copy_and_pickle():
 def test_small_differences_count(one, other):
     assert same(copied(one), one)
     assert not same(copied(one), other)
+
+
+def test_a_reordered_ordered_dict_differs():
+    before = OrderedDict(a=1, b=2)
+    after = copied(before)
+    after.move_to_end("a")
+    assert not same(after, before)
+
+
+@pytest.mark.parametrize("kind", [set, dict.fromkeys, Counter])
+@pytest.mark.parametrize("size", [1, 9, 300])
+def test_a_table_with_removed_entries_is_scanned_to_its_end(kind, size):
+    value = kind(range(2 * size))
+    remove = value.remove if kind is set else value.pop
+    for key in range(size):
+        remove(key)
+    changed = copied(value)
+    assert same(changed, value)
+    assert same(value, changed)
+    remove(2 * size - 1)
+    part = Plain(lambda: 0)
+    if kind is set:
+        value.add(part)
+    else:
+        value[-1] = part
+    assert not same(changed, value)
+    assert not same(value, changed)
+    assert part not in (copied(value) if kind is set else copied(value).values())
+    assert "cannot be pickled" in problem_of(value)
 
 
 def test_shared_parts_and_cycles_keep_their_structure():
