@@ -17,7 +17,7 @@ TESTS = Path(__file__).resolve().parents[1]
 
 
 def test_f57_a_minute_of_everything() -> None:
-    path = [str(TESTS), str(Path(rainband.__file__).parents[1])]
+    path = [str(TESTS), str(TESTS.with_name("examples")), str(Path(rainband.__file__).parents[1])]
     environment = {**os.environ, "PYTHONPATH": os.pathsep.join(path)}
     argv = [sys.executable, "-P", "-m", "faults.soak", "--minutes", "1", "--rate", "300"]
     done = subprocess.run(argv, capture_output=True, text=True, timeout=600, check=False, env=environment)
