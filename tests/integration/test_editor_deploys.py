@@ -194,6 +194,9 @@ def test_a_deploy_is_completed_or_not_begun_when_the_page_goes(shop, stage, how)
 
 def test_the_page_and_the_canvas_show_the_same_steps_on_a_narrow_screen_too(shop):
     shop.ensure_runs()
+    if shop.version() > 1:  # the page counts the rows of the running version, and an earlier one has read them all
+        again = {"name": NAME, "text": shop.text, "overwrite": True, "replace": True, "drop_state": ["*"]}
+        assert shop.served.post("/api/flows/deploy", again)[0] == 200
     browser, names = shop.browser, {"orders", "customers", "paid", "named", "totals", "output"}
     shop.open(f"topology/{TOPOLOGY}/")
     browser.until_text("read once")
