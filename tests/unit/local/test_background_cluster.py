@@ -59,11 +59,16 @@ def test_runs_by_itself_until_drained(workers: int) -> None:
 
 
 def test_async_and_blocking_bolts_have_threads_of_their_own() -> None:
+    earlier = set(threading.enumerate())
     with LocalCluster(record=True) as cluster:
         running = cluster.submit(chain(1, Elsewhere(), Awaiting()))
         running.wait_drained(timeout_s=60)
         assert {row[0] for row in running.executed("sink")} == set(range(300))
-    assert not [thread for thread in threading.enumerate() if thread.name.startswith("rainband")]
+    threads = [thread for thread in set(threading.enumerate()) - earlier if thread.name.startswith("rainband")]
+    for thread in threads:
+        if thread.name.startswith("rainband-executor"):  # closing does not wait for it, since a call may never return
+            thread.join(60)
+    assert not [thread for thread in threads if thread.is_alive()]
 
 
 @pytest.mark.slow
