@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from types import TracebackType
 
-RUNNER = ("apache_beam.runners.", "rainband.", "contextlib")
+RUNNER = ("apache_beam.runners.common", "apache_beam.runners.worker.", "rainband.", "contextlib")
 
 _calls = threading.local()
 
