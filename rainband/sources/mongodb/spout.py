@@ -11,10 +11,10 @@ from rainband import EventTime, TopologyContext, UsageError
 from rainband.connections.mongodb import MongoAddress, collection_names
 from rainband.formats.bson_values import python_value, python_values
 from rainband.formats.fields import Decoded
+from rainband.sources.capture.rows import WHOLE, RowMaker
 from rainband.sources.contract import Block, Reader, SourceContext
 from rainband.sources.deletions import Deletions
 from rainband.sources.messages import MessageSource, MessageSpout, Metadata
-from rainband.sources.postgres.rows import WHOLE, RowMaker
 from rainband.sources.spout import Model
 
 

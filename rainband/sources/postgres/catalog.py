@@ -14,8 +14,9 @@ from psycopg.conninfo import conninfo_to_dict
 
 from rainband import UsageError
 from rainband.connections.addresses import LIBPQ_DEFAULTS
+from rainband.sources.capture.changes import Cells, Change, Relation
 from rainband.sources.postgres.loaders import JSON_TYPES, loader_of, watching_json
-from rainband.sources.postgres.pgoutput import Cells, Change, Relation, lsn_number
+from rainband.sources.postgres.pgoutput import lsn_number
 
 DEFAULTS = {**LIBPQ_DEFAULTS, "application_name": "rainband", "tcp_user_timeout": 60_000}
 # Values must be spelled in one way, whatever the database's defaults are. Row security must fail rather than hide rows.

@@ -11,7 +11,8 @@ from collections import deque
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from rainband.sources.postgres.pgoutput import Transaction, lsn_text
+from rainband.sources.capture.changes import Transaction
+from rainband.sources.postgres.pgoutput import lsn_text
 
 
 class Timeline(NamedTuple):

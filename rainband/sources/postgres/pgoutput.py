@@ -6,73 +6,18 @@ in the transaction, whenever it is read.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable
 from struct import Struct
 from typing import Any, Final
 
 from msgspec import UNSET
 
-INSERT: Final = "insert"
-UPDATE: Final = "update"
-DELETE: Final = "delete"
-TRUNCATE: Final = "truncate"
-SNAPSHOT: Final = "snapshot"
+from rainband.sources.capture.changes import DELETE, INSERT, TRUNCATE, UPDATE, Cells, Change, Relation, Transaction
+
 EPOCH_S: Final = 946_684_800  # PostgreSQL counts from the year 2000
 DATA_HEADER_BYTES: Final = 25
 BEGIN: Final = Struct("!xQqI").unpack_from
 INT64: Final = Struct("!Q").unpack_from
-
-Cells = Sequence[Any]
-"""For each column its text as bytes, None for NULL, or UNSET for a large value that has not changed."""
-
-
-class Relation:
-    """The columns that a table had at some time. `key` has the places of those that identify a row now. An update of
-    those in `identity` is a delete and an insert. A query tells rows apart by `reader_key`."""
-
-    def __init__(self, oid: int, name: str, loaders: dict[str, Callable[[bytes], Any]], key: Collection[str]) -> None:
-        self.oid = oid
-        self.name = name
-        self.columns = list(loaders)
-        self.loaders = list(loaders.values())
-        self.key = [self.columns.index(column) for column in key if column in loaders]
-        self.identity = self.key
-        self.reader_key: list[int] = []
-        self.wanted: list[int] | None = None
-
-    def column(self, changes: list[Change], place: int) -> list[Any]:
-        """The values that whole changes have in a column."""
-        load = self.loaders[place]
-        return [None if (cell := change.cells[place]) is None else load(cell) for change in changes]
-
-
-class Transaction:
-    def __init__(self, lsn: int, time: float, xid: int = 0) -> None:
-        self.lsn = lsn
-        self.time = time
-        self.xid = xid
-
-
-class Change:
-    """`is_whole`: no cell that is wanted is UNSET, or None only because PostgreSQL has not sent it."""
-
-    def __init__(self, op: str, relation: Relation, cells: Cells, transaction: Transaction) -> None:
-        self.op = op
-        self.relation = relation
-        self.cells = cells
-        self.transaction = transaction
-        self.number = 0
-        self.is_whole = True
-        self.before: Cells | None = None
-
-    @property
-    def key(self) -> tuple[bytes, ...]:
-        return tuple([self.cells[place] for place in self.relation.key])
-
-    @property
-    def may_hide_old_key(self) -> bool:
-        """Whether this may be an update of the reader's key, whose old value the log lacks."""
-        return self.op == UPDATE and any(place not in self.relation.identity for place in self.relation.reader_key)
 
 
 class Parser:

@@ -6,8 +6,8 @@ from collections import deque
 from collections.abc import Iterable, Mapping
 from itertools import repeat
 
+from rainband.sources.capture.changes import SNAPSHOT, Cells, Change, Relation, Transaction
 from rainband.sources.postgres.catalog import Catalog, Table, cells_of, listed
-from rainband.sources.postgres.pgoutput import SNAPSHOT, Cells, Change, Relation, Transaction
 
 ROWS_AT_ONCE = 10_000
 

@@ -3,21 +3,22 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Sequence
 from copy import deepcopy
-from dataclasses import dataclass, fields
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, ClassVar, Self
 from zlib import crc32
 
 from rainband import EventTime, TopologyContext, UsageError
 from rainband.connections.addresses import POSTGRES, Address, checked_names
-from rainband.formats.fields import Decoded, plain_name
-from rainband.sources.contract import Block, Reader, SourceContext
+from rainband.sources.capture.changes import Change
+from rainband.sources.capture.rows import WHOLE, values_of
+from rainband.sources.capture.source import CaptureSource
+from rainband.sources.contract import Reader, SourceContext
 from rainband.sources.copies import is_copied
 from rainband.sources.deletions import Deletions
-from rainband.sources.messages import MessageSource, MessageSpout, Metadata
-from rainband.sources.postgres.pgoutput import Change, lsn_text
-from rainband.sources.postgres.rows import WHOLE, RowMaker, values_of
+from rainband.sources.messages import MessageSpout, Metadata
+from rainband.sources.postgres.pgoutput import lsn_text
 from rainband.sources.spout import Model
 
 if TYPE_CHECKING:
@@ -96,8 +97,8 @@ class PostgresChanges(MessageSpout[Model]):
 
 
 @dataclass
-class ChangeSource(MessageSource):
-    """One task reads the slot. `reader_key` has the columns by which a query replaces and deletes its rows."""
+class ChangeSource(CaptureSource):
+    """One task reads the slot."""
 
     address: Address
     tables: list[str]
@@ -116,8 +117,6 @@ class ChangeSource(MessageSource):
         "lsn": lambda change: change.transaction.lsn,
         "timestamp": lambda change: change.transaction.time,
     }
-    blocking = True
-    shows_only_commits = False
 
     def reads_from(self) -> dict[str, str | list[str]]:
         tables = [table.removeprefix("public.") for table in self.tables]
@@ -132,7 +131,6 @@ class ChangeSource(MessageSource):
     def start(self, context: SourceContext) -> None:
         super().start(context)
         self.address.check(context.task)
-        self.rows = RowMaker(context.decoder, self.op_field, as_dict=self.as_dict)
         self.slot = self.slot or _slot_name(f"rainband_{context.task.topology}_{context.task.component}")
         self.owns_publication = not self.publication
         self.publication = self.publication or self.slot
@@ -148,15 +146,6 @@ class ChangeSource(MessageSource):
 
         return (PresentReader if self.ends else ChangeReader)(self, position)
 
-    def of_table(self, name: str) -> ChangeSource:
-        """The source that makes the rows of one of its `tables`."""
-        return self
-
-    def reader_columns(self, columns: Iterable[str]) -> set[str]:
-        """Those of a table's columns that are in `reader_key`."""
-        wanted = set(map(plain_name, self.reader_key))
-        return {name for name in columns if plain_name(name) in wanted}
-
     def check_key(self, task: TopologyContext, table: Table) -> None:
         """Unless the log has whole old rows, it names them only by the table's own key."""
         if self.reader_key and not table.is_full and not self.reader_columns(table.types) <= table.key.keys():
@@ -166,39 +155,8 @@ class ChangeSource(MessageSource):
                 "key is updated. Declare the same PRIMARY KEY, or set REPLICA IDENTITY FULL"
             )
 
-    def block_of(self, changes: list[Change]) -> Block:
-        block = self.block(changes, changes, lambda each: f"{each.relation.name} at {lsn_text(each.transaction.lsn)}")
-        block.raw = lambda index: _raw(changes[index])
-        return block
-
-    def decode(self, records: Sequence[Any]) -> list[Decoded]:
-        if not isinstance(records[0], dict):
-            return self.rows.rows(records)
-        again = RowMaker(self.context.decoder, self.op_field, as_dict=self.as_dict)
-        return [again.row(**raw) for raw in records]
-
-
-class SharedSlot(ChangeSource):
-    """Reads the tables of several sources through one slot, so that their changes come in one order.
-
-    The `parts` must be started first. Each makes its own rows of the `records` of a block. Results are only shown
-    while the reader `is_at_commit`.
-    """
-
-    shows_only_commits = True
-
-    def __init__(self, parts: Sequence[ChangeSource]) -> None:
-        self.parts = {name: part for part in parts for name in part.tables}
-        super().__init__(*[getattr(parts[0], field.name) for field in fields(ChangeSource)])
-        self.tables = list(self.parts)
-
-    def of_table(self, name: str) -> ChangeSource:
-        return self.parts[name]
-
-
-def _raw(change: Change) -> dict[str, Any]:
-    values = values_of(change.relation, change.cells)
-    return {"table": change.relation.name, "op": change.op, "is_whole": change.is_whole, "values": values}
+    def origin(self, change: Change) -> str:
+        return f"{change.relation.name} at {lsn_text(change.transaction.lsn)}"
 
 
 def _slot_name(wish: str) -> str:

@@ -19,8 +19,8 @@ from rainband import Batch, Bolt, FailTuple, Feed, Sink, TopologyContext, Tuple,
 from rainband.groupings.bucket_keys import bucket_key
 from rainband.sinks import SqlSink
 from rainband.sources import Block, Reader, Source, SourceContext, SourceSpout
+from rainband.sources.capture.source import CaptureSource
 from rainband.sources.contract import wakeup_of
-from rainband.sources.postgres.spout import SharedSlot
 from rainband.sql.connectors import own_option
 from rainband.sql.database import Function
 from rainband.sql.plan import KEPT_BITS, Table
@@ -57,7 +57,7 @@ class TransactionReader(Reader):
         self.inner.unsure_until = unsure_until
         if len(self.inner.copied) < len(source.slot.tables):
             self.inner.close()
-            raise UsageError("two tables of the script are the same one in PostgreSQL", "Declare it once")
+            raise UsageError("two tables of the script are the same one in the database", "Declare it once")
         self.changes: list[Any] = []  # which were read, but lie behind the position
         self.size = 0
         self.signals = deque([] if self.has_started else [START])
@@ -152,13 +152,14 @@ class TransactionReader(Reader):
 
 
 class TransactionSource(Source):
-    """Reads the `tables` through one slot. They are by the names of their streams."""
+    """Reads the `tables` from one log. They are by the names of their streams."""
 
     blocking = True
 
     def __init__(self, tables: Mapping[str, Table], functions: Sequence[Function]) -> None:
         self.tables = {stream: TableSource(table, functions) for stream, table in tables.items()}
-        self.slot = SharedSlot([_without_fetching(table) for table in tables.values()])
+        parts = [_without_fetching(table) for table in tables.values()]
+        self.slot: CaptureSource = parts[0].shared_by(parts)
         self.batch_rows: int = min([own_option(table, "batch_rows") for table in tables.values()])
         self.batch_s: float = min([own_option(table, "batch_s") for table in tables.values()])
 

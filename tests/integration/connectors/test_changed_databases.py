@@ -15,8 +15,8 @@ from kit.sinks import writing
 from rainband import UsageError
 from rainband.sinks import SqlSink
 from rainband.sources import PostgresChanges, SqlSpout
+from rainband.sources.capture.rows import values_of
 from rainband.sources.postgres import catalog
-from rainband.sources.postgres.rows import values_of
 from rainband.sources.postgres.unlogged import shape_of, unlogged_changes
 from rainband.sources.sql import _digest
 

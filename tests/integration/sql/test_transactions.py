@@ -14,10 +14,11 @@ from servers.postgres import LogicalPostgres
 from kit.needs import started
 from kit.queries import cluster_to_kill_in, topology_of
 from rainband import Client, LocalCluster, Refused
+from rainband.sources.capture.changes import Relation
 from rainband.sources.messages import Trickle
-from rainband.sources.postgres.pgoutput import Parser, Relation
+from rainband.sources.postgres.pgoutput import Parser
 from rainband.sources.postgres.reader import ChangeReader
-from rainband.sources.postgres.spout import SharedSlot
+from rainband.sources.postgres.spout import ChangeSource
 from rainband.supervisor.embedded import EmbeddedCluster
 
 pytestmark = pytest.mark.usefixtures("without_pandas")
@@ -100,7 +101,7 @@ class BankReader(ChangeReader):
 def bank(monkeypatch):
     def opened(dice):
         monkeypatch.setattr(BankReader, "bank", Bank(dice), raising=False)
-        monkeypatch.setattr(SharedSlot, "open", lambda source, _, position: BankReader(source, position))
+        monkeypatch.setattr(ChangeSource, "open", lambda source, _, position: BankReader(source, position))
         BankReader.bank.arrived = len(BankReader.bank.packets)
         return BankReader.bank
 

@@ -1,0 +1,76 @@
+"""The base class of the sources that read tables and then their changes from a database's log."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from copy import copy
+from typing import Any, Self
+
+from rainband.formats.fields import Decoded, plain_name
+from rainband.sources.capture.changes import Change
+from rainband.sources.capture.rows import RowMaker, values_of
+from rainband.sources.contract import Block, SourceContext
+from rainband.sources.messages import MessageSource
+
+
+class CaptureSource(MessageSource):
+    """Makes rows of the `Change` objects that its reader gets from the log. One task reads all `tables`."""
+
+    tables: list[str]
+    op_field: str
+    as_dict: bool
+    rows: RowMaker
+    reader_key: Sequence[str] = ()
+    """The columns by which a query replaces and deletes its rows."""
+    parts: Mapping[str, Self] = {}
+    """In the result of `shared_by`, the source of each table."""
+
+    blocking = True
+
+    def start(self, context: SourceContext) -> None:
+        super().start(context)
+        self.rows = RowMaker(context.decoder, self.op_field, as_dict=self.as_dict)
+
+    def shared_by(self, parts: Sequence[Self]) -> Self:
+        """Return a copy that reads the tables of several sources from one log, so that their changes have one order.
+
+        The `parts` must be started first. Each makes its own rows of the `records` of a block.
+        """
+        shared = copy(self)
+        shared.parts = {name: part for part in parts for name in part.tables}
+        shared.tables = list(shared.parts)
+        return shared
+
+    @property
+    def shows_only_commits(self) -> bool:
+        """Whether results are shown only while the reader `is_at_commit`."""
+        return bool(self.parts)
+
+    def of_table(self, name: str) -> Self:
+        """The source that makes the rows of one of its `tables`."""
+        return self.parts.get(name, self)
+
+    def reader_columns(self, columns: Iterable[str]) -> set[str]:
+        """Those of a table's columns that are in `reader_key`."""
+        wanted = set(map(plain_name, self.reader_key))
+        return {name for name in columns if plain_name(name) in wanted}
+
+    def origin(self, change: Change) -> str:
+        """Where a change comes from, for its dead letter."""
+        raise NotImplementedError
+
+    def block_of(self, changes: list[Change]) -> Block:
+        block = self.block(changes, changes, self.origin)
+        block.raw = lambda index: _raw(changes[index])
+        return block
+
+    def decode(self, records: Sequence[Any]) -> list[Decoded]:
+        if not isinstance(records[0], dict):
+            return self.rows.rows(records)
+        again = RowMaker(self.context.decoder, self.op_field, as_dict=self.as_dict)
+        return [again.row(**raw) for raw in records]
+
+
+def _raw(change: Change) -> dict[str, Any]:
+    values = values_of(change.relation, change.cells)
+    return {"table": change.relation.name, "op": change.op, "is_whole": change.is_whole, "values": values}
