@@ -1,8 +1,8 @@
 """Write topologies as chains of functions over typed streams.
 
-The methods of `stream` and `keyed` only record `steps`. `stages` groups these into bolts, and `assembly` adds the bolts
-to an ordinary topology. `ordering` splits a keyed bolt where a retry would reorder later state. Within a bolt, an
-element goes from function to function along `links`.
+The methods of `stream` and `keyed` only record `steps`, each with its `traits`. `stages` groups these into bolts, and
+`assembly` adds the bolts to an ordinary topology. `ordering` splits a keyed bolt where a retry would reorder later
+state. Within a bolt, an element goes from function to function along `links`.
 
 The engine hands a bolt all that has arrived, and runs a compiled loop over that list. Each element passes all links
 before the next one begins. So side effects keep their order, a bad element fails alone without a second call for the

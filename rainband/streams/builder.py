@@ -35,6 +35,7 @@ from rainband.streams.split_steps import ForwardGrouping
 from rainband.streams.stateful import Lookup
 from rainband.streams.steps import Address, Read, Resources, Shape, Step, Write, reads_above, unused
 from rainband.streams.stream import Stream
+from rainband.streams.traits import MAPS
 from rainband.streams.writing import automatic_name, is_same_destination
 
 T = TypeVar("T")
@@ -104,7 +105,8 @@ class StreamBuilder(TopologyBuilder):
         address, shape = (component, stream), Shape(of, fields_of(of))
         if of in (None, Tuple, dict):
             shape = Shape(of or Tuple, like=address, is_packed=of is not dict)
-        read = Read(component, (), shape, address=address, is_validated=of is self._model_of(component))
+        is_validated = of is self._model_of(component)
+        read = Read(component, (), shape, traits=MAPS, address=address, is_validated=is_validated)
         if stream in ("late", "dead_letters"):
             inputs = [source for step in self._steps if step.label == component for source in step.inputs]
             read.holds_packed = any(source.shape.is_packed for source in inputs)
@@ -195,7 +197,8 @@ class StreamBuilder(TopologyBuilder):
 
     def _whole_items(self, name: str, shape: Shape, converter: ModelConverter | None) -> Stream[Any]:
         self._note_converted(converter, is_by_stream=True)
-        return self.add_step(Read(name, (), shape, address=(name, "default"), is_whole=True, converter=converter))
+        read = Read(name, (), shape, traits=MAPS, address=(name, "default"), is_whole=True, converter=converter)
+        return self.add_step(read)
 
     def _converter(self, name: str, of: Any) -> ModelConverter | None:
         """None unless `of` is a model whose types are known."""

@@ -10,6 +10,7 @@ from rainband.streams.bolts import Steps
 from rainband.streams.elements import Joined
 from rainband.streams.functions import function_of
 from rainband.streams.steps import Head, Placement, Read, Shape, Step
+from rainband.streams.traits import PASSES_ON, Order, Output, Traits
 from rainband.tables.bolt import Asking, EnrichBolt, check_arguments, check_asking
 
 if TYPE_CHECKING:
@@ -38,14 +39,15 @@ def enriching(stream: Stream[Any], table: Any, on: Any, cache_s: float, cache_ro
     # If the tuples of a spout or bolt have the key as a field, no step needs to compute it.
     are_tuples = all(isinstance(step, Read) and (step.shape.like or step.is_validated) for step in steps)
     if not (are_tuples and isinstance(on, str) and (on in shape.fields or not shape.fields)):
-        steps, on = stream.builder.add_step(Step("key_by", steps, shape, key_of)).steps, "key"
+        steps, on = stream.builder.add_step(Step("key_by", steps, shape, key_of, traits=PASSES_ON)).steps, "key"
     bolt = EnrichSteps(table, on, cache_s=cache_s, cache_rows=cache_rows, **asking)
     config = BATCHES
     if asking.get("rate") and asking.get("size"):
         config = {"topology.batch.size": min(4096, CALLS_PER_BATCH * asking["size"])}
     joined = Shape(Joined, Joined._fields, is_packed=shape.is_packed)
     options = {"name": stream.builder.unused_name("enrich"), **options}
-    return Head("enrich", steps, joined, bolt=bolt, key=(on,), config=config, blocking=True, **options)
+    traits = Traits(Order.IGNORED, Output.KEYED_VALUES)
+    return Head("enrich", steps, joined, traits=traits, bolt=bolt, key=(on,), config=config, blocking=True, **options)
 
 
 class EnrichSteps(Steps, EnrichBolt):

@@ -7,18 +7,14 @@ A stateless bolt can, so `first().map(f).key_by("order").map_with_state(g)` runs
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from typing import Any
 
-from rainband import Last, Sink, StatefulBolt
+from rainband import Last, Sink
 from rainband.streams.elements import PAIR, Joined, Windowed
 from rainband.streams.functions import fields_read_by
 from rainband.streams.keyed import no_key, span_of
 from rainband.streams.stages import Stage, has_state, readers_of
 from rainband.streams.steps import Head, Read, Step, Write, unused
-
-TOTALS = ("sum", "min", "max", "mean")  # whose updates depend on the order, unlike those of count
-DEPEND_ON_ORDER = ("first", "map_with_state", "aggregate", "match", "latest_join", "asof_join", *TOTALS)
-KEEP_ELEMENTS = ("filter", "branch", "yes", "no", "key_by", "first")
+from rainband.streams.traits import Order, Output
 
 
 class Ordering:
@@ -63,31 +59,23 @@ class Ordering:
 
         A function that makes new elements may change the key's value but not its name, so any key after it is another.
         """
-        following = [(step, head.method != "map_with_state")]
+        following = [(step, head.traits.output is not Output.ANYTHING)]
         for later, is_unchanged in following:  # which grows
             if later.label in self.feeding_state:
                 return True
             if self.depends_on_order(later) and not (is_unchanged and has_key_of(later, head)):
                 return True
             if not is_time_window(later):  # whose results are ordered by the watermark
-                found = [(reader, is_unchanged and later.method in KEEP_ELEMENTS) for reader in self.readers[later]]
+                stays_unchanged = is_unchanged and later.traits.output is Output.ELEMENTS
+                found = [(reader, stays_unchanged) for reader in self.readers[later]]
                 following += [pair for pair in found if pair not in following]
         return False
 
     def depends_on_order(self, step: Step) -> bool:
-        bolt: Any = getattr(step, "bolt", None)
-        if isinstance(step, Write):
-            # Before a sink, the keyed bolt must see the rows, to report their order: see worker/failures/overtaking.py.
-            return isinstance(bolt, StatefulBolt) and not isinstance(bolt, Sink)
-        if not has_state(step) or getattr(bolt, "updates", None) == "latest":
-            return False
-        if getattr(bolt, "window", None) is not None:
-            return step.method == "aggregate" or not is_time_window(step)
-        return step.method in DEPEND_ON_ORDER and not self.is_upserted_total(step)
-
-    def is_upserted_total(self, step: Step) -> bool:
-        readers = self.readers[step]
-        return step.method in TOTALS and bool(readers) and all(map(keeps_last_update, readers))
+        if step.traits.order is Order.UPDATES:
+            readers = self.readers[step]
+            return not (readers and all(map(keeps_last_update, readers)))
+        return step.traits.order is not Order.IGNORED
 
 
 def has_user_function(step: Step) -> bool:

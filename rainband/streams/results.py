@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
 from typing import Any, TypeVar
 
 from rainband import InvalidTopology, Sink, Topology, Tuple, complete_topology
@@ -12,6 +13,7 @@ from rainband.streams.frames import table_of
 from rainband.streams.iterables import ElementSpout
 from rainband.streams.steps import Shape, Step, Write, reads_above
 from rainband.streams.stream import Stream
+from rainband.streams.traits import CONSUMES, MAPS
 
 log = logging.getLogger(__name__)
 T = TypeVar("T")
@@ -57,10 +59,11 @@ def run_stream(stream: Stream[T], sources: Mapping[str, Iterable[Any]] | None = 
         raise InvalidTopology(f"{stream!r:.80} is not a stream", "After key_by or window, add a step such as count()")
     builder = stream.builder
     name = builder.unused_name("results")
-    last = [Step("results", stream.steps, Shape(), packed, name=name)]
+    last = [Step("results", stream.steps, Shape(), packed, name=name, traits=replace(MAPS, has_own_bolt=True))]
     if any(read.address[1] == "dead_letters" for read in reads_above(stream.steps)) or lists_errors(stream.steps):
         # Both need a topology with state or a sink, and those may all be in branches that do not run.
-        last.append(Write("to", (last[0],), Shape(), name=f"{name}.end", bolt=Discard(), fields=(), key=()))
+        end = Write("to", (last[0],), Shape(), name=f"{name}.end", traits=CONSUMES, bolt=Discard(), fields=(), key=())
+        last.append(end)
     topology = builder.topology_for(stream, *last)
     unneeded = set(builder.spout_names()) - set(topology.components)
     rows = {one: rows_for(topology, one, given) for one, given in (sources or {}).items() if one not in unneeded}

@@ -17,6 +17,7 @@ from rainband.streams.links import Apply, Chain
 from rainband.streams.program import Node
 from rainband.streams.remembering import awaited
 from rainband.streams.steps import Head, Options, Shape, Step
+from rainband.streams.traits import MAPS
 
 if TYPE_CHECKING:
     from rainband.streams.stream import Stream
@@ -77,10 +78,10 @@ def step_with_side(
     elif batches is not None or options.get("blocking"):
         kind = ManySideSteps
     # One task passes the versions on, so that all tasks get them in the same order.
-    versions = stream.builder.add_step(Step("side", side.stream.steps, side.stream.shape, parallelism=1)).steps
+    versions = stream.builder.add_step(Step("side", side.stream.steps, side.stream.shape, parallelism=1, traits=MAPS))
     bolt = kind(method, f, side.load, batches)
     shape = replace(shape, is_packed=shape.is_packed or side.stream.shape.is_packed)  # results may hold the value
-    return Head(method, (*stream.steps, *versions), shape, f, bolt=bolt, key=(), **options)
+    return Head(method, (*stream.steps, *versions.steps), shape, f, bolt=bolt, key=(), **options)
 
 
 class SideOperator(LatestOperator):

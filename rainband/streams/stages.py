@@ -15,7 +15,6 @@ from rainband.streams.steps import Head, Read, Step, Write, unused
 from rainband.topology.retry_policy import ERROR_LISTS
 
 NAME_LENGTH_MAX = 60
-OWN_BOLT = ("to", "results")
 
 
 @dataclass(eq=False)
@@ -85,10 +84,10 @@ def stages_of(steps: Sequence[Step], addressed: Collection[str], components: Col
     for step in steps:
         if isinstance(step, (Read, Write)):
             continue
-        is_owner = has_state(step) or step.method in OWN_BOLT or step.label in addressed
+        is_owner = has_state(step) or step.traits.has_own_bolt or step.label in addressed
         source = step.inputs[0]
         stage = stage_of.get(source)
-        stands_alone = isinstance(step, Head) or step.method in OWN_BOLT or len(step.inputs) > 1
+        stands_alone = isinstance(step, Head) or step.traits.has_own_bolt or len(step.inputs) > 1
         if stage is None or (
             source.method != "branch"
             and (

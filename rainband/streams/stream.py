@@ -18,6 +18,7 @@ from rainband.streams.hints import KEYED, code_for, no_such_step
 from rainband.streams.keyed import KeyedStream, WindowedStream, no_key
 from rainband.streams.sides import Latest, SideOptions, step_with_side
 from rainband.streams.steps import Address, BatchOptions, Calls, Head, Options, Read, Shape, Step, Write
+from rainband.streams.traits import BRANCHES, CONSUMES, MAPS, PASSES_ON, Order, Traits
 from rainband.tables.cache import CACHE_ROWS, CACHE_S
 from rainband.windows import Aligned
 
@@ -83,7 +84,7 @@ class Stream(Generic[T]):
     def map(self, f: Callable[[T, S], U], /, *, side: Latest[S], **options: Unpack[Options]) -> Stream[U]: ...
     def map(self, f: Callable[..., Any], /, **options: Unpack[SideOptions]) -> Stream[Any]:
         """Apply `f` to each element, and emit the result."""
-        return self._then("map", f, self._shape_of(result_class(f)), options)
+        return self._then("map", MAPS, f, self._shape_of(result_class(f)), options)
 
     @overload
     def flat_map(self, f: Callable[[T], Awaitable[Iterable[U]]], /, **options: Unpack[Options]) -> Stream[U]: ...
@@ -102,7 +103,7 @@ class Stream(Generic[T]):
     ) -> Stream[U]: ...
     def flat_map(self, f: Callable[..., Any], /, **options: Unpack[SideOptions]) -> Stream[Any]:
         """Apply `f` to each element, and emit every item that it returns or yields."""
-        return self._then("flat_map", f, self._shape_of(result_class(f, has_many=True)), options)
+        return self._then("flat_map", MAPS, f, self._shape_of(result_class(f, has_many=True)), options)
 
     @overload
     def filter(self: Stream[U | None], f: type[bool], /, **options: Unpack[Options]) -> Stream[U]: ...
@@ -116,7 +117,7 @@ class Stream(Generic[T]):
     def filter(self, f: Callable[[T, S], object], /, *, side: Latest[S], **options: Unpack[Options]) -> Stream[T]: ...
     def filter(self, f: Callable[..., object], /, **options: Unpack[SideOptions]) -> Stream[Any]:
         """Keep only the elements for which `f` is true."""
-        return self._then("filter", f, self.shape, options)
+        return self._then("filter", PASSES_ON, f, self.shape, options)
 
     @overload
     def branch(self, f: Callable[[T], TypeIs[U]], /, **options: Unpack[Options]) -> tuple[Stream[U], Stream[T]]: ...
@@ -124,8 +125,8 @@ class Stream(Generic[T]):
     def branch(self, f: Callable[[T], object], /, **options: Unpack[Options]) -> tuple[Stream[T], Stream[T]]: ...
     def branch(self, f: Callable[[T], object], /, **options: Unpack[Options]) -> tuple[Stream[Any], Stream[T]]:
         """Split into two streams: the elements for which `f` is true, and the rest."""
-        both = self._then("branch", f, self.shape, options)
-        return both._passed_on("yes"), both._passed_on("no")
+        both = self._then("branch", BRANCHES, f, self.shape, options)
+        return both._passed_on("yes", traits=BRANCHES), both._passed_on("no", traits=BRANCHES)
 
     def merge(self, *others: Stream[T]) -> Stream[T]:
         """Combine these streams into one. The order of elements is unspecified."""
@@ -172,6 +173,7 @@ class Stream(Generic[T]):
         bolt = (AsyncBatchSteps if needs_loop(f) else BatchSteps)(f, batches)
         config: dict[str, object] = {"topology.batch.size": size, "topology.batch.timeout.ms": round(wait_s * 1000)}
         shape = self._shape_of(of or result_class(f, has_many=True))
+        options["traits"] = MAPS
         if "side" in options:
             head = step_with_side(self, "map_batches", f, shape, options, batches)
             return self.builder.add_step(replace(head, config=config))
@@ -191,7 +193,7 @@ class Stream(Generic[T]):
         [('rain', 2), ('sun', 1)]
         """
         function = function_of((f, *more) if more else f, "key_by")
-        return KeyedStream(self.builder, Step("key_by", self.steps, self.shape, function, **options))
+        return KeyedStream(self.builder, Step("key_by", self.steps, self.shape, function, traits=PASSES_ON, **options))
 
     def window(self, kind: Aligned | Sessions | Last, /, lateness_s: Seconds | None = None) -> WindowedStream[None, T]:
         """Group all elements into windows. The results have the key None, and no key column."""
@@ -285,7 +287,7 @@ class Stream(Generic[T]):
         if isinstance(target, type) and issubclass(target, Bolt):
             raise InvalidTopology(f"to({name!r}) was given a class", f"Write {target.__name__}(...)")
         if not isinstance(target, Bolt):
-            self._then("to", target, Shape(), {**options, "name": name})
+            self._then("to", CONSUMES, target, Shape(), {**options, "name": name})
             return
         notice = ONE_COLUMN.format(name=name) if isinstance(target, Sink) else ""
         self._write(name, target, fields, key, delivery, {**options, "notice": notice})
@@ -298,6 +300,9 @@ class Stream(Generic[T]):
         elif isinstance(target, StatefulBolt) and "key" in (fields or self.shape.fields):
             key = key or ["key"]
         steps = self._as_rows(bool(fields)).steps
+        # Before a sink, a keyed bolt must see the rows, to report their order: see worker/failures/overtaking.py.
+        is_stateful = isinstance(target, StatefulBolt) and not isinstance(target, Sink)
+        options = {**options, "traits": replace(CONSUMES, order=Order.NEEDED) if is_stateful else CONSUMES}
         write = Write("to", steps, Shape(), name=name, bolt=target, fields=tuple(fields), key=tuple(key), **options)
         if delivery is not None:
             write.config["topology.sink.delivery"] = delivery
@@ -320,12 +325,13 @@ class Stream(Generic[T]):
         converts = any(has_other_fields or read.shape.of is not Tuple or read.holds_packed for read in reads)
         return self._passed_on("rows") if converts else self
 
-    def _passed_on(self, method: str, name: str = "") -> Stream[T]:
-        return self.builder.add_step(Step(method, self.steps, self.shape, name=name))
+    def _passed_on(self, method: str, name: str = "", traits: Traits = PASSES_ON) -> Stream[T]:
+        return self.builder.add_step(Step(method, self.steps, self.shape, name=name, traits=traits))
 
-    def _then(self, method: str, f: object, shape: Shape, options: Any) -> Stream[Any]:
+    def _then(self, method: str, traits: Traits, f: object, shape: Shape, options: Any) -> Stream[Any]:
         if "stateful" in options:  # as in Quix Streams
             raise InvalidTopology(f"{method}() has no option stateful", f"For example: {code_for('stateful')}")
+        options = {**options, "traits": traits}
         if "side" in options and method in ("map", "flat_map", "filter"):
             return self.builder.add_step(step_with_side(self, method, function_of(f, method), shape, options))
         return self.builder.add_step(Step(method, self.steps, shape, function_of(f, method), **options))

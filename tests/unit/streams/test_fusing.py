@@ -9,6 +9,8 @@ from rainband.config.resources import ASKED
 from rainband.nimbus.autoscaling.sizing import task_limits
 from rainband.sources import IterableSpout
 from rainband.streams import StreamBuilder, run_stream
+from rainband.streams.steps import Shape, Step
+from rainband.streams.traits import Output, Traits
 from rainband.windows import Last, Tumbling
 from rainband.worker.letters.fitting import input_for
 
@@ -252,3 +254,10 @@ def test_a_source_reserves_resources(source):
     builder = StreamBuilder("decoding")
     builder.source(source, name="frames", cpu=2, resources={"gpu": 0.5}).map(str)
     assert builder.create_topology().plan.components["frames"].config[ASKED] == {"cpu": 2, "gpu": 0.5}
+
+
+def test_a_step_must_declare_its_traits():
+    with pytest.raises(TypeError, match="traits"):
+        Step("new_step", (), Shape())
+    with pytest.raises(TypeError, match="order"):
+        Traits(output=Output.ELEMENTS)
