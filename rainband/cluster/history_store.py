@@ -7,7 +7,9 @@ errors, so that Nimbus still knows them after a restart.
 from __future__ import annotations
 
 import sqlite3
+from collections.abc import Callable, Iterable
 from pathlib import Path
+from typing import Any, TypeVar
 
 import msgspec
 
@@ -24,10 +26,27 @@ POINTS_MAX = 360  # in one answer
 BYTES_MAX = 256 * 1024 * 1024
 PAGE_BYTES = 4096
 
+T = TypeVar("T")
+
 encode = msgspec.msgpack.Encoder().encode
 decode = msgspec.msgpack.Decoder(HistoryPoint).decode
 decode_errors = msgspec.msgpack.Decoder(tuple[ErrorRecord, ...]).decode
-decode_totals = msgspec.msgpack.Decoder(dict[str, SavedTotals]).decode
+split_totals = msgspec.msgpack.Decoder(dict[str, msgspec.Raw]).decode
+
+
+def decode_totals(stored: msgspec.Raw) -> SavedTotals:
+    """Decode the totals of one topology. Raises msgspec.DecodeError if they are damaged."""
+    try:
+        return msgspec.msgpack.decode(stored, type=SavedTotals)
+    except msgspec.ValidationError as error:
+        # Up to 0.6.0, the flag `awaits_end` of workers that had ended was summed, and stored as a number.
+        try:
+            totals = msgspec.msgpack.decode(stored)
+            for task in totals["tasks"]:
+                task.pop("awaits_end", None)
+        except (KeyError, TypeError, AttributeError):
+            raise error from None
+        return msgspec.msgpack.decode(encode(totals), type=SavedTotals)
 
 
 class HistoryStore:
@@ -107,10 +126,10 @@ class HistoryStore:
             return {}
         try:
             rows = self._connection.execute("SELECT topology_id, errors FROM errors").fetchall()
-            return {topology_id: decode_errors(errors) for topology_id, errors in rows}
-        except (sqlite3.Error, msgspec.DecodeError) as error:
+        except sqlite3.Error as error:
             self._fail(error)
             return {}
+        return self._decode_each(rows, decode_errors)
 
     def save_totals(self, totals: dict[str, SavedTotals]) -> None:
         """Replace the totals of all topologies."""
@@ -121,20 +140,31 @@ class HistoryStore:
                 self._fail(error)
 
     def totals(self) -> dict[str, SavedTotals]:
-        """The saved totals by topology id."""
+        """The saved totals by topology id, without those that are damaged."""
         if self._connection is None:
             return {}
         try:
             row = self._connection.execute("SELECT totals FROM totals").fetchone()
-            return decode_totals(row[0]) if row else {}
+            stored = split_totals(row[0]) if row else {}
         except (sqlite3.Error, msgspec.DecodeError) as error:
             self._fail(error)
             return {}
+        return self._decode_each(stored.items(), decode_totals)
 
     def close(self) -> None:
         if self._connection is not None:
             self._connection.close()
             self._connection = None
+
+    def _decode_each(self, rows: Iterable[tuple[str, Any]], decode_row: Callable[[Any], T]) -> dict[str, T]:
+        """Decode the record of each topology separately, so that a damaged one costs only its own topology."""
+        records = {}
+        for topology_id, stored in rows:
+            try:
+                records[topology_id] = decode_row(stored)
+            except msgspec.DecodeError as error:
+                self.trouble = f"cannot read the saved history of {topology_id}: {error}"
+        return records
 
     def _insert(self, name: str, point: HistoryPoint) -> None:
         assert self._connection is not None

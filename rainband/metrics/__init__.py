@@ -4,6 +4,9 @@ With each heartbeat, workers report sums since they started (`TaskCount`, `EdgeC
 Nimbus adds them up over restarts, and subtracts an earlier report to see what happened lately. The result is a
 `Statistics`, the same for `Client(...).topology(name).statistics()`, `monitor --json` and the web page.
 
+To add a statistic, report it from the task's `counts`, declare it with its kind in `TaskCount` (records/measures.py),
+and give `ComponentStatistics` or `TaskStatistics` a field of the same name.
+
 - `histogram`: latencies in buckets that can be added and subtracted, accurate to 2 %.
 - `keys`: the most frequent keys of a fields grouping.
 - `user`: the metrics that `context.counter`, `gauge` and `histogram` return.

@@ -9,12 +9,15 @@ import msgspec
 
 from rainband.metrics.histogram import added
 from rainband.metrics.summary import latency_of
+from rainband.records.heartbeats import TASK_MEASURES
 from rainband.records.history import ComponentPoint, HistoryPoint
 from rainband.records.statistics import Statistics
 
 COUNTS = ("emitted", "acked", "failed", "lost", "errors")
 TALLIES = ("dead_letters", "late")  # they continue over deploys
-COMPONENT_COUNTS = ("emitted", "executed", "failed", "errors")
+COMPONENT_COUNTS = [
+    name for name, kind in TASK_MEASURES.items() if kind.is_cumulative and name in ComponentPoint.__struct_fields__
+]
 SHARES = ("busy", "blocked", "p50_s")
 
 P = TypeVar("P", HistoryPoint, ComponentPoint)

@@ -8,19 +8,22 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from rainband.errors import without_passwords
 from rainband.legacy_texts import outage_kind_in
 from rainband.metrics.histogram import added, quantile, value_of
-from rainband.records.heartbeats import EdgeCount, EventClock, StateSize, TaskCount
+from rainband.records.heartbeats import TASK_MEASURES, EdgeCount, EventClock, StateSize, TaskCount
 from rainband.records.statistics import ComponentStatistics, Distribution, EdgeStatistics, Latency, TaskStatistics
 
 SECONDS_MIN = 0.1  # shorter times give no meaningful rate
-COUNTED = ("emitted", "executed", "acked", "failed", "errors", "pending", "queued")
-SUMMED = (
-    "emitted", "transferred", "executed", "acked", "failed", "errors", "execute_s", "queued", "retrying", "raising",
-)  # fmt: skip
 LAG = "lag"
-OUTAGE_MAX = 500  # characters
+MERGED = [name for name, measure in TASK_MEASURES.items() if measure.is_merged]
+TASK_FIELDS = [name for name in MERGED if name in TaskStatistics.__struct_fields__]
+COMPONENT_FIELDS = [name for name in MERGED if name in ComponentStatistics.__struct_fields__]
+
+
+def merge_fields(names: Iterable[str], totals: Sequence[TaskCount]) -> dict[str, Any]:
+    """Merge these fields of several tasks, each according to its kind. Fields without a value are omitted."""
+    merged = {name: TASK_MEASURES[name].merge([getattr(total, name) for total in totals]) for name in names}
+    return {name: value for name, value in merged.items() if value is not None}
 
 
 def latency_of(buckets: Mapping[int, int]) -> Latency:
@@ -50,7 +53,7 @@ def task_statistics(
     total: TaskCount, lately: TaskCount | None, seconds: float, host: str = "", port: int = 0
 ) -> TaskStatistics:
     """The statistics of one task. `lately` is None if it is not running."""
-    counts = {name: getattr(total, name) for name in COUNTED}
+    counts = merge_fields(TASK_FIELDS, [total])
     if lately is None:
         return TaskStatistics(total.task, total.component, **counts)
     return TaskStatistics(
@@ -83,7 +86,6 @@ def component_statistics(
     delivery: str = "",
 ) -> ComponentStatistics:
     """The statistics of a component with `tasks` tasks, from those that have reported."""
-    sums: dict[str, Any] = {field: sum(getattr(total, field) for total in totals) for field in SUMMED}
     running = [task for task in statistics if task.port]
     gauges: dict[str, dict[int, float]] = {}
     counters: dict[str, int | float] = {}
@@ -98,7 +100,7 @@ def component_statistics(
     }
     return ComponentStatistics(
         name,
-        **sums,
+        **merge_fields(COMPONENT_FIELDS, totals),
         tasks=tasks,
         kind=kind,
         emitted_per_s=sum(task.emitted_per_s for task in running),
@@ -108,20 +110,7 @@ def component_statistics(
         blocked=sum(task.blocked for task in running) / max(1, len(running)),
         latency=latency_of(latency),
         lag=int(sum(gauges[LAG].values())) if kind == "spout" and LAG in gauges else None,
-        outage=without_passwords(next((total.outage for total in totals if total.outage), ""))[:OUTAGE_MAX],
         outage_kind=next((one.outage_kind or outage_kind_in(one.outage, kind) for one in totals if one.outage), ""),
-        held_results=sum(total.held_results for total in totals),
-        dead_letter_errors=tuple(sorted({error for total in totals for error in total.dead_letter_errors})),
-        degraded=without_passwords(next((total.degraded for total in totals if total.degraded), ""))[:OUTAGE_MAX],
-        held_up=without_passwords(next((total.held_up for total in totals if total.held_up), "")),
-        advice=" ".join(dict.fromkeys([total.advice for total in totals if total.advice])),
-        slow_state=next((total.slow_state for total in totals if total.slow_state), ""),
-        throttled=any(total.throttled for total in totals),
-        refused=without_passwords(next((total.refused for total in totals if total.refused), ""))[:OUTAGE_MAX],
-        call_s=max((total.call_s for total in totals), default=0.0),
-        row_age_s=max((total.row_age_s for total in totals), default=0.0),
-        call_age_s=max((total.call_age_s for total in totals), default=0.0),
-        longest_call_s=max((one.longest_call_s for one in totals if one.longest_call_s is not None), default=None),
         counters=counters,
         gauges=gauges,
         histograms={histogram: distribution_of(buckets) for histogram, buckets in observed.items()},

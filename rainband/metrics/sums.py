@@ -11,19 +11,14 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from rainband.records.heartbeats import EdgeCount, StreamCount, TaskCount, WorkerHeartbeat
+from rainband.records.heartbeats import TASK_MEASURES, EdgeCount, StreamCount, TaskCount, WorkerHeartbeat
 
-MOMENTARY = (
-    "task", "component", "pending", "retrying", "queued", "finished", "concurrency", "hot_keys", "gauges",
-    "event_clock", "state", "raising", "late_by_s", "outage", "call_s", "row_age_s", "call_age_s", "longest_call_s",
-    "degraded", "throttled", "refused", "staged", "held_up", "advice",
-    "outage_kind", "held_results", "dead_letter_errors", "slow_state",
-)  # fmt: skip
 SUMS: dict[type, tuple[str, ...]] = {
-    TaskCount: tuple([name for name in TaskCount.__struct_fields__ if name not in MOMENTARY]),
+    TaskCount: tuple([name for name, measure in TASK_MEASURES.items() if measure.is_cumulative]),
     StreamCount: ("emitted", "transferred"),
     EdgeCount: ("blocked_s", "tuples", "queued"),
 }
+STRIPPED = {name: getattr(TaskCount(0, ""), name) for name, measure in TASK_MEASURES.items() if measure.is_stripped}
 
 C = TypeVar("C", TaskCount, StreamCount, EdgeCount)
 
@@ -53,13 +48,7 @@ def lasting(count: TaskCount) -> TaskCount:
 
 def without_histograms(beat: WorkerHeartbeat) -> WorkerHeartbeat:
     """The report without its large parts, which Statistics contains in readable form."""
-    tasks = [
-        msgspec.structs.replace(
-            count, latency={}, hot_keys={}, counters={}, gauges={}, histograms={}, outage="", degraded="",
-            throttled=False, refused="", delay={}, held_up="", advice="", slow_state="",
-        )
-        for count in beat.tasks
-    ]  # fmt: skip
+    tasks = [msgspec.structs.replace(count, **STRIPPED) for count in beat.tasks]
     edges = [msgspec.structs.replace(edge, queued={}) for edge in beat.edges]
     return msgspec.structs.replace(beat, tasks=tuple(tasks), edges=tuple(edges), held_errors=())
 

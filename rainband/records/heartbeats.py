@@ -3,10 +3,23 @@
 from __future__ import annotations
 
 from enum import StrEnum
+from typing import Annotated
 
 from rainband.records.checkpoints import CheckpointPart, PacedCheckpoint
 from rainband.records.deploys import CheckLoad, LoadResult
 from rainband.records.logs import LogQuery
+from rainband.records.measures import (
+    Counter,
+    Custom,
+    Flag,
+    Highest,
+    Histogram,
+    Level,
+    Text,
+    collect_measures,
+    join_distinct,
+    unite,
+)
 from rainband.records.placement import Assignment
 from rainband.records.questions import Question, WorkerAnswer
 from rainband.records.record import Record
@@ -94,75 +107,93 @@ class StateSize(Record, frozen=True):
 
 
 class TaskCount(Record, frozen=True):
-    """Exact counters of one task since its worker started. Durations are sums of seconds.
+    """The statistics of one task. Counters are exact, and start with its worker. Durations are in seconds."""
 
-    `execute_s` is the time in calls of user code. Async calls overlap: up to `concurrency` of them run at once (0: the
-    task runs on the worker's own loop). `blocked_s` is the time in which the task had work but was held back, by
-    targets without room or, for a spout, by the limit of pending trees. `queued` counts tuples that were not given to a
-    call yet, `retrying` those that failed and wait for their next try. `latency` is a histogram
-    (rainband/metrics/histogram.py): from emit to ack for a spout, of its calls for a bolt. `hot_keys` are the most
-    frequent keys of a fields grouping, each with its share of the latest tuples. `counters`, `gauges` and `histograms`
-    are the user's. `awaits_end`: the `on_end` of this bolt has not been called yet. `raising`: the last
-    `next_tuple` of this spout raised, so it pauses. `event_clock` and `state` are None for tasks that have none.
+    # Each field needs a kind: see measures.py. Components take dead letters and late rows from the tallies instead of
+    # merging them, because those go back with a checkpoint.
+    task: Annotated[int, Custom("The task's id")]
+    component: Annotated[str, Custom("The name of its component")]
+    emitted: Annotated[
+        int,
+        Counter(
+            "Tuples that the component emitted",
+            export="component task",
+            task_description="Tuples that the task emitted",
+        ),
+    ] = 0
+    transferred: Annotated[int, Counter("Tuples sent to other tasks, counted once for each receiver")] = 0
+    executed: Annotated[
+        int,
+        Counter(
+            "Tuples that the bolt executed, or calls to next_tuple",
+            export="component task",
+            task_description="Tuples that the task executed, or calls to next_tuple",
+        ),
+    ] = 0
+    acked: Annotated[
+        int, Counter("Tuples that the bolt acked, or rows of the spout that were acked", export="component")
+    ] = 0
+    failed: Annotated[int, Counter("Tuples that the component failed", export="component")] = 0
+    timed_out: Annotated[int, Counter("Trees that timed out")] = 0
+    replayed: Annotated[int, Counter("Rows that the spout emitted again")] = 0
+    dead_letters: Annotated[
+        int, Counter("Rows that the component dead-lettered", export="component", is_merged=False)
+    ] = 0
+    errors: Annotated[int, Counter("Errors that the component raised", export="component")] = 0
+    pending: Annotated[int, Level("Rows of the task that are neither acked nor failed yet", export="task")] = 0
+    queued: Annotated[int, Level("Tuples waiting for a call", export="component task")] = 0
+    second_acks: Annotated[int, Counter("Tuples that were acked or failed a second time")] = 0
+    execute_s: Annotated[float, Counter("Time in calls of user code, which overlap if they are async")] = 0.0
+    complete_s: Annotated[float, Counter("Time from emit to ack, summed over the spout's trees")] = 0.0
+    finished: Annotated[bool, Flag("The spout has no more rows")] = False
+    tracked: Annotated[int, Counter("Trees that the spout started")] = 0
+    retrying: Annotated[int, Level("Rows waiting for a retry", export="component")] = 0
+    latency: Annotated[dict[int, int], Histogram("Durations of a bolt's calls, or of a spout's trees")] = {}
+    blocked_s: Annotated[float, Counter("Time held back by full targets or, for a spout, by the pending limit")] = 0.0
+    concurrency: Annotated[int, Custom("How many calls may run at once, or 0 if they run on the worker's loop")] = 0
+    hot_keys: Annotated[
+        dict[str, float], Custom("The most frequent keys, with their shares of the latest tuples", is_stripped=True)
+    ] = {}
+    counters: Annotated[
+        dict[str, int | float], Custom("User-defined counters", is_cumulative=True, is_stripped=True)
+    ] = {}
+    gauges: Annotated[dict[str, float], Custom("User-defined gauges", is_stripped=True)] = {}
+    histograms: Annotated[dict[str, dict[int, int]], Histogram("User-defined histograms")] = {}
+    awaits_end: Annotated[bool, Flag("The bolt's `on_end` has not been called yet")] = False
+    event_clock: Annotated[EventClock | None, Custom("Its watermark, if it has one")] = None
+    state: Annotated[StateSize | None, Custom("The size of its state, if it has any")] = None
+    raising: Annotated[bool, Level("The spout pauses, because its last `next_tuple` raised")] = False
+    late: Annotated[
+        int, Counter("Rows that arrived too late for the component", export="component", is_merged=False)
+    ] = 0
+    late_by_s: Annotated[float, Highest("How far the latest late row was behind the watermark")] = 0.0
+    outage: Annotated[str, Text("Why the task cannot work at the moment")] = ""
+    call_s: Annotated[float, Highest("The age of a sink's `write` that has not returned yet")] = 0.0
+    evicted: Annotated[int, Counter("Stored dead letters and late rows that made room for newer ones")] = 0
+    row_age_s: Annotated[float, Highest("The age of the oldest row in flight, or in a batch of a sink")] = 0.0
+    call_age_s: Annotated[float, Highest("The age of the oldest call outside the worker's loop")] = 0.0
+    longest_call_s: Annotated[float | None, Highest("The longest time that such a call took to return")] = None
+    letters_replayed: Annotated[int, Counter("Stored dead letters that were replayed")] = 0
+    degraded: Annotated[str, Text("What the task passed to `report_degraded`")] = ""
+    throttled: Annotated[bool, Flag("Its input waits for a rate limit", is_stripped=True)] = False
+    refused: Annotated[str, Text("The latest error with which a service asked it to wait")] = ""
+    delay: Annotated[dict[int, int], Histogram("A sink's delays from reading a row to writing its result")] = {}
+    staged: Annotated[
+        str, Text("Where a sink that is ending or failing has staged rows, and why", is_stripped=False)
+    ] = ""
+    held_up: Annotated[str, Text("Why results or input are waiting for a few rows", length_max=2000)] = ""
+    advice: Annotated[
+        str, Custom("The options that would end its waiting", merge_with=join_distinct, is_stripped=True)
+    ] = ""
+    outage_kind: Annotated[str, Custom('Either "service", if waiting may end the outage, or "bug"')] = ""
+    held_results: Annotated[int, Level("Tuples whose calls succeeded, but whose results wait for an earlier tuple")] = 0
+    dead_letter_errors: Annotated[
+        tuple[str, ...], Custom("The exception classes on which rows used up their retries", merge_with=unite)
+    ] = ()
+    slow_state: Annotated[str, Text("Which state is costly, and what to use instead", length_max=2000)] = ""
 
-    The latest of the `late` rows was `late_by_s` behind the task's clock. `outage` says why the task cannot work at
-    the moment. `call_s` is the age of a sink's `write` that has not returned yet.
 
-    `row_age_s` is for how long its oldest row has been under way: since a spout has emitted it, or since it is in a
-    batch of a sink. `call_age_s` is the age of its oldest call outside the loop, and `longest_call_s` the longest time
-    that such a call has needed to return. `letters_replayed` counts its stored dead letters that were replayed.
-    """
-
-    task: int
-    component: str
-    emitted: int = 0
-    transferred: int = 0
-    executed: int = 0
-    acked: int = 0
-    failed: int = 0
-    timed_out: int = 0
-    replayed: int = 0
-    dead_letters: int = 0
-    errors: int = 0
-    pending: int = 0
-    queued: int = 0
-    second_acks: int = 0
-    execute_s: float = 0.0
-    complete_s: float = 0.0
-    finished: bool = False
-    tracked: int = 0
-    retrying: int = 0
-    latency: dict[int, int] = {}
-    blocked_s: float = 0.0
-    concurrency: int = 0
-    hot_keys: dict[str, float] = {}
-    counters: dict[str, int | float] = {}
-    gauges: dict[str, float] = {}
-    histograms: dict[str, dict[int, int]] = {}
-    awaits_end: bool = False
-    event_clock: EventClock | None = None
-    state: StateSize | None = None
-    raising: bool = False
-    late: int = 0
-    late_by_s: float = 0.0
-    outage: str = ""
-    call_s: float = 0.0
-    evicted: int = 0
-    row_age_s: float = 0.0
-    call_age_s: float = 0.0
-    longest_call_s: float | None = None
-    letters_replayed: int = 0
-    degraded: str = ""  # what it has passed to `report_degraded`
-    throttled: bool = False  # its input waits for a rate limit
-    refused: str = ""  # the latest error with which a service has asked it to wait
-    delay: dict[int, int] = {}  # of a sink: a histogram of the times from reading a row to writing its result
-    staged: str = ""  # of a sink that is ending or failing: the place for which it has staged rows, and why
-    held_up: str = ""  # why results or input are waiting for a few rows
-    advice: str = ""  # the options that would end its waiting
-    outage_kind: str = ""  # "service" if waiting may end the `outage`, or "bug"
-    held_results: int = 0  # tuples whose calls have succeeded, but whose results wait for an earlier tuple
-    dead_letter_errors: tuple[str, ...] = ()  # the exception classes that rows have used up their retries on
-    slow_state: str = ""  # which State takes most of a busy task's time to copy, and what to use instead
+TASK_MEASURES = collect_measures(TaskCount)
 
 
 class LinkCount(Record, frozen=True):

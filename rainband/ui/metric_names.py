@@ -1,5 +1,34 @@
 """The metrics for Prometheus, without their prefix `rainband_`."""
 
+from __future__ import annotations
+
+from rainband.records.heartbeats import TASK_MEASURES
+
+
+def name_exports(level: str) -> dict[str, str]:
+    """Return the names of the metrics that tasks export at `level` ("component" or "task"), by field."""
+    names = {}
+    for field, measure in TASK_MEASURES.items():
+        if level in measure.export.split():
+            name = f"{level}_{field}"
+            if name.endswith("_s"):
+                name = name.removesuffix("_s") + "_seconds"
+            names[field] = f"{name}_total" if measure.is_cumulative else name
+    return names
+
+
+def describe_exports(level: str) -> dict[str, tuple[str, str]]:
+    """Return the kind and description of those metrics, by name."""
+    metrics = {}
+    for field, name in name_exports(level).items():
+        measure = TASK_MEASURES[field]
+        description = measure.description
+        if level == "task" and measure.task_description:
+            description = measure.task_description
+        metrics[name] = ("counter" if measure.is_cumulative else "gauge", description)
+    return metrics
+
+
 # name: (kind, description)
 METRICS = {
     "supervisors": ("gauge", "Live and lost supervisors"),
@@ -42,21 +71,13 @@ METRICS = {
     "checkpoint_written_bytes": ("gauge", "Bytes written by the last checkpoint"),
     "checkpoint_size_bytes": ("gauge", "Size of all files that the last checkpoint needs"),
     "checkpoint_tuples_in_flight": ("gauge", "Tuples in flight that were saved with the last checkpoint"),
-    "component_emitted_total": ("counter", "Tuples that the component emitted"),
-    "component_executed_total": ("counter", "Tuples that the bolt executed, or calls to next_tuple"),
-    "component_failed_total": ("counter", "Tuples that the component failed"),
-    "component_errors_total": ("counter", "Errors that the component raised"),
-    "component_dead_letters_total": ("counter", "Rows that the component dead-lettered"),
-    "component_late_total": ("counter", "Rows that arrived too late for the component"),
+    **describe_exports("component"),
     "component_lateness_needed_seconds": ("gauge", "The lateness_s that would have kept its late rows"),
-    "component_queued": ("gauge", "Tuples waiting for a call"),
     "component_busy_ratio": ("gauge", "Share of the time in calls of user code"),
     "component_blocked_ratio": ("gauge", "Share of the time blocked by backpressure"),
     "component_latency_p50_seconds": ("gauge", "Bolt call or tuple tree latency: median"),
     "component_latency_p99_seconds": ("gauge", "Bolt call or tuple tree latency: 99th percentile"),
     "component_tasks": ("gauge", "Tasks of the component"),
-    "component_acked_total": ("counter", "Tuples that the bolt acked, or rows of the spout that were acked"),
-    "component_retrying": ("gauge", "Rows waiting for a retry"),
     "component_lag": ("gauge", "Rows waiting in the source of the spout"),
     "component_latency_seconds": ("histogram", "Bolt call or tuple tree latency"),
     "sink_info": ("gauge", "Always 1. The label delivery is exactly-once or at-least-once"),
@@ -71,10 +92,7 @@ METRICS = {
     "component_state_windows": ("gauge", "Open windows"),
     "component_state_timers": ("gauge", "Timers that are set"),
     "component_state_tuples": ("gauge", "Tuples waiting for their event time"),
-    "task_emitted_total": ("counter", "Tuples that the task emitted"),
-    "task_executed_total": ("counter", "Tuples that the task executed, or calls to next_tuple"),
-    "task_pending": ("gauge", "Rows of the task that are neither acked nor failed yet"),
-    "task_queued": ("gauge", "Tuples waiting for a call"),
+    **describe_exports("task"),
     "task_busy_ratio": ("gauge", "Share of the time in calls of user code"),
     "task_blocked_ratio": ("gauge", "Share of the time blocked by backpressure"),
     "task_latency_p99_seconds": ("gauge", "Bolt call or tuple tree latency: 99th percentile"),

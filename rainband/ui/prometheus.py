@@ -11,16 +11,14 @@ from rainband.records.checkpoints import CheckpointStatistics
 from rainband.records.health import Verdict
 from rainband.records.heartbeats import DiskSpace, EventClock, StateSize
 from rainband.records.statistics import ClusterSummary, ComponentStatistics, Latency, Statistics, TaskStatistics
-from rainband.ui.metric_names import METRICS
+from rainband.ui.metric_names import METRICS, name_exports
 
 OF_TOPOLOGY = (
     "workers_running", "workers_wanted", "emitted", "acked", "failed", "replayed", "dead_letters", "lost", "errors",
     "restarts", "pending", "late", "evicted", "slots_missing", "timed_out", "retrying",
 )  # fmt: skip
-OF_COMPONENT = (
-    "emitted", "executed", "failed", "errors", "queued", "dead_letters", "late", "tasks", "acked", "retrying",
-)  # fmt: skip
-OF_TASK = ("emitted", "executed", "pending", "queued")
+OF_COMPONENT = name_exports("component")
+OF_TASK = name_exports("task")
 RATIOS = ("busy", "blocked")
 ESCAPED = str.maketrans({"\\": "\\\\", '"': '\\"', "\n": "\\n"})
 STEPS = [float(f"{step}e{power}") for power in range(-6, 10) for step in (1, 2.5, 5)]
@@ -171,8 +169,8 @@ def of_checkpoints(checkpoints: CheckpointStatistics, labels: Labels) -> Iterato
 
 def of_component(component: ComponentStatistics, labels: Labels, wall: float) -> Iterator[Sample]:
     """The metrics of one component, including the user's own."""
-    for field in OF_COMPONENT:
-        yield named("component", field), labels, getattr(component, field)
+    yield from sample_fields(component, OF_COMPONENT, labels)
+    yield "component_tasks", labels, component.tasks
     if component.lateness_needed_s is not None:
         yield "component_lateness_needed_seconds", labels, component.lateness_needed_s
     for field in RATIOS:
@@ -210,8 +208,7 @@ def of_watermark(watermark: EventClock, labels: Labels, wall: float) -> Iterator
 
 def of_task(task: TaskStatistics, labels: Labels) -> Iterator[Sample]:
     """The metrics of one task. Its most frequent key is users' data, and stays out."""
-    for field in OF_TASK:
-        yield named("task", field), labels, getattr(task, field)
+    yield from sample_fields(task, OF_TASK, labels)
     for field in RATIOS:
         yield f"task_{field}_ratio", labels, getattr(task, field)
     if task.latency.count:
@@ -221,6 +218,14 @@ def of_task(task: TaskStatistics, labels: Labels) -> Iterator[Sample]:
     if task.state is not None:
         yield "task_state_keys", labels, task.state.keys
         yield "task_state_bytes", labels, task.state.bytes
+
+
+def sample_fields(record: object, names: Mapping[str, str], labels: Labels) -> Iterator[Sample]:
+    """Yield a sample for each field that has a value. `names` has the metric of each field."""
+    for field, name in names.items():
+        value = getattr(record, field)
+        if value is not None:
+            yield name, labels, int(value) if isinstance(value, bool) else value
 
 
 def named(part: str, field: str) -> str:

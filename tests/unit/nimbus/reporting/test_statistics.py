@@ -449,6 +449,25 @@ def test_a_restarted_nimbus_counts_on(tmp_path, incarnation, acked):
     assert (found.acked, found.lost) == (acked, 0)
 
 
+def test_totals_survive_a_restart_of_nimbus_after_several_worker_restarts(tmp_path):
+    reports, store = WorkerReports(), HistoryStore(tmp_path)
+    for incarnation in 1, 2, 3:
+        reports.hear(ONE, beat(ID, 6700, incarnation, spout(100)))
+    store.save_totals({ID: TopologyStatistics(reports).saved()})
+    assert store.totals()[ID].tasks[0].acked == 200
+    store.close()
+
+
+def test_totals_of_0_6_0_are_read_and_a_damaged_record_costs_only_its_topology(tmp_path):
+    store = HistoryStore(tmp_path)
+    summed_flag = {"task": 5, "component": "lines", "acked": 1000, "awaits_end": 2}
+    store.save_totals({"old": {"tasks": [summed_flag]}, "damaged": {"tasks": [{"task": "x"}]}, "garbage": 7})
+    totals = store.totals()
+    store.close()
+    assert {name: saved.tasks for name, saved in totals.items()} == {"old": (TaskCount(5, "lines", acked=1000),)}
+    assert "cannot read the saved history of" in store.trouble
+
+
 @pytest.mark.parametrize(("pending_from_s", "kinds"), [(10, ["no_checkpoint"]), (95, [])])
 def test_a_checkpoint_is_overdue_only_if_rows_have_waited_for_it(pending_from_s, kinds):
     reports = WorkerReports()
