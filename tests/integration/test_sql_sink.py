@@ -22,6 +22,7 @@ from kit.needs import started
 from kit.sinks import BATCHES, FAULTS_S, Colour, prepared, reads_back, tuples, write_values, writing
 from rainband import Batch, FailTuple, Tuple, UsageError
 from rainband.sinks import SqlSink
+from rainband.sinks.sql.libpq import LibpqConnection
 from rainband.sinks.sql.transactions import Target, TransactionWriter
 from rainband.sql.running.transactions import TransactionSink
 from rainband.testing import check_sink
@@ -156,15 +157,46 @@ def steady(sink):
 @on("postgres")
 @pytest.mark.parametrize("key", [(), ["id"]])
 @pytest.mark.parametrize("is_own", [False, True])
-def test_a_steady_batch_takes_five_statements(db, postgres, key, is_own):
+def test_a_steady_batch_takes_five_statements_in_one_round_trip(db, postgres, key, is_own, monkeypatch):
     if not is_own:
         db.run("CREATE TABLE {t} (id INT PRIMARY KEY, value INT)")
     log = Path(postgres.directory, "log")
+    round_trips = []
+
+    def counted_wait(connection, wait=LibpqConnection.wait):
+        if connection.in_flight:
+            round_trips.append(len(connection.in_flight))
+        wait(connection)
+
     with steady(SqlSink(db.table, url=f"{db.url}%20-c%20log_statement%3Dall", key=key)) as (write, _):
         before = len(log.read_bytes())
+        monkeypatch.setattr(LibpqConnection, "wait", counted_wait)
         write(3)
         statements = re.findall(r"LOG:  (?:statement|execute \S+):\s*(\S*)", log.read_bytes()[before:].decode())
-    assert statements == ["BEGIN", "UPDATE", "INSERT", "SELECT", "COMMIT"]
+    assert statements == ["BEGIN", "WITH", "INSERT", "SELECT", "COMMIT"]
+    assert round_trips == [5]
+
+
+@on("postgres")
+@pytest.mark.parametrize("has_pipeline", [True, False])
+def test_a_steady_batch_is_written_whole_or_not_at_all(db, has_pipeline, monkeypatch):
+    monkeypatch.setattr("psycopg.Pipeline.is_supported", lambda: has_pipeline)
+    # Without a unique index on the key, each UPDATE needs its answer in the middle of the transaction.
+    db.run("CREATE TABLE {t} (id INT, value INT UNIQUE DEFERRABLE INITIALLY DEFERRED)")
+    with writing(db.sink(key=["id"])) as write:
+        write("id value", [[1, 10]])
+        write("id value", [[1, 11], [2, 20]])
+        assert len(write("id value", [[3, 30], [4, 20]])) == 1  # only the COMMIT fails
+        assert len(write("id value", [[5, 50], [6, "text"]])) == 1
+    assert db.rows() == [(1, 11), (2, 20), (3, 30), (5, 50)]
+
+
+@on("postgres")
+def test_a_steady_batch_may_be_larger_than_the_buffers_of_its_connection(db):
+    with writing(db.sink()) as write:
+        write("id value", [[0, ""]])
+        write("id value", [[number, "x" * 1000] for number in range(1, 12_000)])
+    assert db.run("SELECT count(DISTINCT id), count(*) FROM {t}") == [(12_000, 12_000)]
 
 
 def test_a_steady_batch_checks_its_number(db):
