@@ -18,7 +18,7 @@ import psycopg
 
 from rainband.sources.postgres.catalog import listed
 from rainband.sources.postgres.history import Log, Timeline
-from rainband.sources.postgres.pgoutput import EPOCH_S, Parser, lsn_number, lsn_text
+from rainband.sources.postgres.pgoutput import DATA_HEADER_BYTES, EPOCH_S, Parser, lsn_number, lsn_text
 
 STATUS = Struct("!cQQQq?")
 BYTES_AT_ONCE = 4 << 20
@@ -34,6 +34,7 @@ class Replication:
         self.libpq = connection.pgconn
         self.safe = 0
         self.is_emptied = False  # the last `receive` has left no message in the buffers of libpq
+        self.held = b""  # the description of a table, which the last `receive` was not allowed to parse
 
     def log(self) -> Log:
         system, number, end, _ = self.connection.execute("IDENTIFY_SYSTEM").fetchone()
@@ -67,10 +68,18 @@ class Replication:
         if result.status != psycopg.pq.ExecStatus.COPY_BOTH:
             raise _error_of(result)
 
-    def receive(self, parser: Parser, limit: int) -> None:
-        """Parse what has arrived, until there are `limit` changes."""
+    def receive(self, parser: Parser, limit: int, *, may_query: bool = True) -> None:
+        """Parse what has arrived, until there are `limit` changes.
+
+        The parser looks up each table that the log describes. Without `may_query`, this stops before such a message.
+        """
         take, feed, changes, total = self.libpq.get_copy_data, parser.feed, parser.changes, 0
         self.is_emptied = False
+        if self.held:
+            if not may_query:
+                return
+            feed(self.held)
+            self.held = b""
         while len(changes) < limit and total < BYTES_AT_ONCE:
             size, data = take(1)
             if size == 0:
@@ -84,7 +93,11 @@ class Replication:
             if size < 0:
                 raise _error_of(self.libpq.get_result())
             total += size
-            feed(data.tobytes())
+            packet = data.tobytes()
+            if not may_query and packet[0] == ord("w") and packet[DATA_HEADER_BYTES] == ord("R"):
+                self.held = packet
+                return
+            feed(packet)
 
     def wait(self) -> None:
         """Wait for data. After a silent moment, ask the server how far it has read."""
