@@ -15,7 +15,7 @@ from collections.abc import Callable, Container, Iterable, Iterator
 from functools import cache, lru_cache, partial
 from typing import Any
 
-from rainband.checkpoints.files import SavedRows
+from rainband.checkpoints.files import SalvagedRows, SavedRows
 from rainband.checkpoints.mapping import NOWHERE, StateMapping
 from rainband.checkpoints.parts import part_records
 from rainband.errors import StoreError
@@ -118,6 +118,8 @@ class EqualKeys:
     def add(self, place: str, loaded: SavedRows, stored: SavedRows) -> None:
         """The same record from `pickle.loads` and from `loads_as_stored`."""
         for row, stored_row in zip(loaded[2], stored[2], strict=True):
+            if isinstance(loaded[2], SalvagedRows) and loaded[2].error_in(row[0]):
+                continue  # the row is left out, and its key may not even be hashable
             at = (place, loaded[1], row[0])
             self.found.pop(at, None)
             which = self._equal_to(at, stored_row[0], is_deleted=len(row) == 1) if self._has_class_keys else ""

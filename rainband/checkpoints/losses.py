@@ -1,5 +1,6 @@
 """Decides what happens to stored values that cannot be loaded. A few are left out and reported. Many mean that the code
-or the host is at fault, so nothing starts, and nothing is lost.
+or the host is at fault, so nothing starts, and nothing is lost. A deploy leaves out none, or with the user's consent
+any number: see `client/deploys.py`.
 """
 
 from __future__ import annotations
@@ -68,11 +69,18 @@ class Losses:
                 self.found[task, table, object()] = Loss(task, place, "", error)
         return task, table, kept
 
-    def check(self) -> None:
+    def describe(self) -> str:
+        """Describe the first loss and count the others. Returns "" if there are none."""
+        first = next(iter(self.found.values()), "")
+        others = len(self.found) - 1
+        if others < 1:
+            return str(first)
+        return f"{first}; nor can {others:,} {'other' if others == 1 else 'others'}"
+
+    def check(self, fix_suffix: str = "") -> None:
         """Raises StoreError if too many values are missing."""
         if len(self.found) > LOST_MAX:
-            first = next(iter(self.found.values()))
-            raise StoreError(f"{first}; nor can {len(self.found) - 1:,} others", first.fix)
+            raise StoreError(self.describe(), next(iter(self.found.values())).fix + fix_suffix)
 
 
 def rest_of(row: Any, kind: str, error_in: Callable[[object], Exception | None]) -> tuple[object, ...]:

@@ -109,10 +109,11 @@ def report_passed(now: Statistics, seconds: float, report: Callable[[str], None]
     return {"verified": True, "idle_bolts": idle}
 
 
-def point_to_rollback(running: Running, note: Callable[[str], None]) -> None:
-    """Say how to undo a deploy whose code has raised errors already."""
+def point_to_rollback(running: Running, note: Callable[[str], None], with_state: bool = False) -> None:
+    """Say how to undo a deploy whose code has raised errors already. `with_state`: it may have discarded state."""
     if error := last_error(running):
-        note(f"the new version has errors: {error}. To undo the deploy: rainband rollback {running.name}")
+        option = " --with-state" if with_state else ""
+        note(f"the new version has errors: {error}. To undo the deploy: rainband rollback {running.name}{option}")
 
 
 def last_error(running: Running) -> str:

@@ -151,6 +151,7 @@ def state_options(command: Callable[..., Any]) -> Callable[..., Any]:
 @click.option("--verify-strict", is_flag=True, help="With --verify: exit with 6 if no row has reached the new bolts.")
 @inactive_option
 @state_options
+@click.option("--skip-unloadable", is_flag=True, help="Discard the stored values that the new code cannot load.")
 @requirements_options
 @options.wait_option
 @options.workers_option
@@ -173,6 +174,7 @@ def submit_command(
     inactive: bool,
     drop_state: tuple[str, ...],
     rename_state: tuple[str, ...],
+    skip_unloadable: bool,
     requirements: tuple[str, ...],
     wheels: str | None,
     wait_s: float | None,
@@ -201,7 +203,7 @@ def submit_command(
     topology.state.url and the topology.savepoint.* settings, unless you override them or set them to none.
 
     State belongs to a component and an attribute. If the new topology lacks either, it is rejected until you drop or
-    rename that state.
+    rename that state. It is also rejected if it cannot load a stored value, unless you add --skip-unloadable.
     """
     from rainband.client.running import crash_loop
     from rainband.client.verification import watch
@@ -237,8 +239,9 @@ def submit_command(
     sent = {"project": uploaded and str(uploaded), "warnings": warnings, "not_imported_by_workers": left_behind}
     if dry_run:
         found = client.dry_run(
-            topology, replace=replace, start_from=start_from, drop_state=drop_state, rename_state=renamed
-        )
+            topology, replace=replace, start_from=start_from, drop_state=drop_state, rename_state=renamed,
+            skip_unloadable=skip_unloadable,
+        )  # fmt: skip
         is_replacing = replace and stopped_at(client, topology.name) is not None
         running_plan = Plan.decode(client.topology(topology.name).summary().plan) if is_replacing else None
         report(f"would upload {describe_upload(uploaded)}")
@@ -260,7 +263,7 @@ def submit_command(
     with progress, keeping_warnings(warnings):
         running = client.submit(
             topology, replace=replace, wait_s=wait_s, start_from=start_from, drop_state=drop_state,
-            rename_state=renamed, active=not inactive,
+            rename_state=renamed, skip_unloadable=skip_unloadable, active=not inactive,
         )  # fmt: skip
     verb = "accepted" if before is None or not replace else "replaced"
     report(f"{running.name} {verb} after {elapsed_s():.1f} s")
@@ -292,13 +295,13 @@ def submit_command(
         why = error.message
         code = print_error(error, as_json) if verify_s is None else 0
     if verify_s is not None and (why := why or watch(running, verify_s)):
-        failure, fields = roll_back(running, why, old_plan, renamed, bool(drop_state))
+        failure, fields = roll_back(running, why, old_plan, renamed, bool(drop_state) or skip_unloadable)
         code, document = print_error(failure, as_json), document | fields
     elif verify_s is not None:
         document |= report_passed(running.statistics(), verify_s, report)
         code = NotReached.exit_code if verify_strict and not document["verified"] else 0
     elif old is not None and not code:
-        point_to_rollback(running, warn)
+        point_to_rollback(running, warn, with_state=skip_unloadable)
     if shutdowns is not None:
         warnings.extend(shutdowns.report(note, timeout_s))
     if not code:

@@ -61,6 +61,7 @@ class Client:
         start_from: Path | str | None = None,
         drop_state: Sequence[str] = (),
         rename_state: Mapping[str, str] | None = None,
+        skip_unloadable: bool = False,
         project: Path | str | None = None,
         progress: Callable[[int, int], None] | None = None,
     ) -> Running:
@@ -75,7 +76,8 @@ class Client:
         state in the same way. If any of that state has no matching component, the submit is rejected. `drop_state`
         lists state to discard. `rename_state` maps old names to new ones. Both accept component names or
         "COMPONENT.NAME". If the state of a spout is dropped, it reads from the beginning. "*" drops everything, as for
-        a new topology.
+        a new topology. If the new code cannot load a stored value, `replace` raises Refused and the old topology keeps
+        running. With `skip_unloadable`, such values are discarded instead.
 
         `config` overrides the topology's own settings. `sources` supplies rows to use in place of the real spouts.
         `project` is the code directory to upload (default: the directory of the file that built the topology).
@@ -93,7 +95,8 @@ class Client:
         running = Running(topology.name, self._rpc)
         done = submit(
             self._rpc, topology, active=active, replace=replace, wait_s=in_seconds(wait_s), start_from=start_from,
-            adjustments=Adjustments(drop_state, rename_state or {}), project=project, progress=progress,
+            adjustments=Adjustments(drop_state, rename_state or {}, skip_unloadable), project=project,
+            progress=progress,
         )  # fmt: skip
         if replace:
             running.wait_replaced(done.topology_id)
@@ -107,9 +110,11 @@ class Client:
         start_from: Path | str | None = None,
         drop_state: Sequence[str] = (),
         rename_state: Mapping[str, str] | None = None,
+        skip_unloadable: bool = False,
     ) -> list[Outcome]:
         """Report what `submit` would do with each component. Nothing is paused, so live state values are not loaded."""
-        return dry_run(self._rpc, topology, replace, start_from, Adjustments(drop_state, rename_state or {}))
+        adjustments = Adjustments(drop_state, rename_state or {}, skip_unloadable)
+        return dry_run(self._rpc, topology, replace, start_from, adjustments)
 
     def topology(self, name: str) -> Running:
         """Return the topology with that name. Raises TopologyNotFound."""

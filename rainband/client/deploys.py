@@ -67,7 +67,14 @@ def _hand_over(control: Control, request: Submit, adjustments: Adjustments, paus
                 savepoint, token = stack.enter_context(take_over_state(control, request.name, request.wait_s, pause))
         if savepoint is not None and not request.with_state:
             savepoint = adjustments.apply(savepoint)
-            savepoint = replace(savepoint, has_bad_values=check_load(control, request.plan, savepoint, wait, checked))
+            unloadable = check_load(control, request.plan, savepoint, wait, checked)
+            if unloadable and request.replace and not request.rollback_to and not adjustments.skip_unloadable:
+                raise Refused(
+                    f"{request.name} was not replaced, because it would lose state: {unloadable}",
+                    "Change the code so that it can load the stored values. "
+                    "To deploy without them, pass --skip-unloadable, or skip_unloadable=True",
+                )
+            savepoint = replace(savepoint, has_bad_values=bool(unloadable))
         elif request.replace and not request.with_state:
             dropped, renamed = adjustments.checked()
             request = replace(request, dropped=dropped, renamed=renamed)
@@ -80,6 +87,7 @@ def _copy_early(
     """Returns the files that the new code has loaded."""
     state_of = submit.rollback_to if submit.with_state else 0
     request = CopyEarly(submit.name, secrets.token_hex(16), submit.plan, *adjustments.checked(), state_of)
+    request = replace(request, skips_unloadable=bool(adjustments.skip_unloadable))
     # There may be nothing to replace, and a Nimbus of an earlier release does not know this request.
     with contextlib.suppress(TopologyNotFound, TopologyUnreadable, WireError):
         while not (answer := expect(control.call(request), CopiedEarly)).done:
@@ -90,12 +98,14 @@ def _copy_early(
 
 def check_load(
     control: Control, plan: bytes, savepoint: Checkpoint | None, wait: Callable[[], None], checked: tuple[str, ...] = ()
-) -> bool:
-    """Returns whether some values of the savepoint will be left out. Raises Refused."""
+) -> str:
+    """Returns a description of the savepoint's values that the code cannot load, or "". Raises Refused."""
     request = CheckLoad(secrets.token_hex(16), plan, savepoint, checked)
     while not (answer := expect(control.call(request), LoadChecked)).done:
         wait()
-    return answer.has_bad_values
+    if not answer.has_bad_values:
+        return ""
+    return answer.unloadable or "the new code cannot load some stored values"
 
 
 def rollback_target(control: Control, name: str, number: int | None, with_state: bool) -> KeptVersion:

@@ -34,10 +34,14 @@ POLL_GROWTH = 1.5
 
 @dataclass(frozen=True)
 class Adjustments:
-    """Names of state to leave out, and new names for state. Each is a component or COMPONENT.NAME."""
+    """Names of state to leave out, and new names for state. Each is a component or COMPONENT.NAME.
+
+    With `skip_unloadable`, values that the new code cannot load are left out too.
+    """
 
     drop_state: Sequence[str] = ()
     rename_state: Mapping[str, str] = field(default_factory=dict)
+    skip_unloadable: bool = False
 
     def checked(self) -> tuple[tuple[str, ...], dict[str, str]]:
         if isinstance(self.drop_state, str) or not isinstance(self.rename_state, Mapping):
@@ -46,7 +50,8 @@ class Adjustments:
 
     def apply(self, savepoint: Checkpoint) -> Checkpoint:
         dropped, renamed = self.checked()
-        return msgspec.structs.replace(savepoint, dropped=dropped, renamed=renamed)
+        skips = bool(self.skip_unloadable)
+        return msgspec.structs.replace(savepoint, dropped=dropped, renamed=renamed, skips_unloadable=skips)
 
 
 UNCHANGED = Adjustments()

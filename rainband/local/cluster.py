@@ -148,14 +148,15 @@ class LocalCluster:
         start_from: Path | str | None = None,
         drop_state: Sequence[str] = (),
         rename_state: Mapping[str, str] | None = None,
+        skip_unloadable: bool = False,
     ) -> LocalRunning:
         """Start a topology.
 
         `config` overrides its own settings. `sources` supplies rows to use in place of the real spouts.
 
         With `replace`, it takes over from the running topology with the same name. With `start_from`, it resumes from a
-        savepoint. These options, `drop_state` and `rename_state` work as in `Client.submit`. Raises InvalidTopology,
-        InvalidConfig or TopologyExists.
+        savepoint. These options, `drop_state`, `rename_state` and `skip_unloadable` work as in `Client.submit`. Raises
+        InvalidTopology, InvalidConfig or TopologyExists.
 
         >>> builder = TopologyBuilder("words")
         >>> builder.set_spout("words", IterableSpout([], outputs=["word"]))
@@ -174,7 +175,7 @@ class LocalCluster:
         if changed:
             topology = topology.with_config(changed)
         running = LocalRunning(self, topology.name)
-        adjustments = Adjustments(drop_state, rename_state or {})
+        adjustments = Adjustments(drop_state, rename_state or {}, skip_unloadable)
         if self._processes is not None:
             topology_id = self._processes.submit(topology, active, replace, wait_s, start_from, adjustments)
         else:

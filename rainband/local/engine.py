@@ -190,8 +190,9 @@ class Engine:
         if isinstance(answer, Failure):
             raise error_of(answer)
         if isinstance(request, CheckLoad) and request.savepoint is not None:  # the code is in this process already
-            is_whole = check_savepoint(request.savepoint, self._read_blob, Plan.decode(request.plan))
-            answer = LoadChecked(answer.done, not is_whole) if isinstance(answer, LoadChecked) else answer
+            unloadable = check_savepoint(request.savepoint, self._read_blob, Plan.decode(request.plan))
+            if isinstance(answer, LoadChecked):
+                answer = LoadChecked(answer.done, bool(unloadable), unloadable)
         self._push(now, wall)
         return self._states(now) if isinstance(request, GetStates) and isinstance(answer, Done) else answer
 

@@ -199,6 +199,7 @@ class Checkpoint(Record, frozen=True):
     lineage: Lineage | None = None  # of the topology that a savepoint was taken from
     is_final: bool = False  # that topology was killed with this savepoint, so its sinks have written nothing newer
     goes_back: bool = False  # sinks may have written newer results than the topology that starts from it knows of
+    skips_unloadable: bool = False  # the user has agreed to lose all values that the new code cannot load
 
     @property
     def is_still(self) -> bool:

@@ -21,6 +21,7 @@ class CopyEarly(Record, frozen=True, tag="copy_early"):
     dropped: tuple[str, ...] = ()
     renamed: dict[str, str] = {}
     state_of: int = 0
+    skips_unloadable: bool = False  # as in the savepoint
 
 
 class CopiedEarly(Record, frozen=True, tag="copied_early"):
@@ -57,6 +58,7 @@ class CheckLoad(Record, frozen=True, tag="check_load"):
 class LoadChecked(Record, frozen=True, tag="load_checked"):
     done: bool
     has_bad_values: bool = False  # a few values of the savepoint cannot be loaded
+    unloadable: str = ""  # describes them, unless the daemons are of an earlier release
 
 
 class LoadResult(Record, frozen=True):
@@ -65,6 +67,7 @@ class LoadResult(Record, frozen=True):
     problem: str = ""
     fix: str = ""
     is_whole: bool = False
+    unloadable: str = ""  # describes the values that do not load
 
 
 class Outcome(Record, frozen=True):

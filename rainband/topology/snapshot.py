@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import contextlib
 import copy
+import dataclasses
 import functools
 import hashlib
 import io
@@ -44,6 +45,8 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
     imported: set[str]
 
     def reducer_override(self, value: object) -> Any:
+        if value is dataclasses.MISSING:  # fields are compared with it by identity, so a copy would count as a default
+            return getattr, (dataclasses, "MISSING")
         if isinstance(value, (type, FunctionType, ModuleType)):
             self.modules.add(value.__name__ if isinstance(value, ModuleType) else str(value.__module__))
         if isinstance(value, type) and "__msgspec_cache__" in vars(value):

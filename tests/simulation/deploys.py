@@ -133,7 +133,7 @@ class HostFiles:
             return LoadResult()
         try:
             read, checked = self.world.uploaded.__getitem__, set(request.checked)
-            is_whole = check_savepoint(savepoint, read, plan, checked=checked, is_early=request.is_early)
+            unloadable = check_savepoint(savepoint, read, plan, checked=checked, is_early=request.is_early)
         except RainbandError as error:
             return LoadResult(error.message, error.fix)
-        return LoadResult(is_whole=is_whole)
+        return LoadResult(is_whole=not unloadable, unloadable=unloadable)

@@ -118,6 +118,7 @@ class EarlyCopies:
         elif savepoint is not None:
             if copy.requests is None:
                 start = replace(savepoint, dropped=request.dropped, renamed=request.renamed)
+                start = replace(start, skips_unloadable=request.skips_unloadable)
                 kept = versions.kept_state(entry, entry.name, request.state_of) if request.state_of else start
                 copy.requests = []
                 if kept is not None and new is not None:

@@ -41,7 +41,8 @@ class LoadChecks:
             if result.problem:
                 raise Refused(result.problem, result.fix)
         has_bad_values = request.savepoint is not None and bool(check.results) and not self.is_whole(request.token)
-        return LoadChecked(wanted <= check.results.keys(), has_bad_values)
+        unloadable = max([result.unloadable for result in check.results.values()], default="")
+        return LoadChecked(wanted <= check.results.keys(), has_bad_values, unloadable)
 
     def is_whole(self, token: str) -> bool:
         """Whether a supervisor has loaded each value of the state."""

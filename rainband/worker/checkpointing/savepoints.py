@@ -51,6 +51,7 @@ from rainband.worker.letters.fitting import LetterRedistribution
 from rainband.worker.letters.store import LetterStore
 
 NO_VALUE, NO_TIME = -2, -1  # positions in (*values, None, 0.0)
+HOW_TO_SKIP = ". To lose only those values, submit with --skip-unloadable"
 
 NewInput = tuple[int, range, list[int]]
 """The number of a stream, the tasks that emit it, and the old position of each of its values."""
@@ -82,7 +83,8 @@ def records_of(
         yield from redistribution.convert(saved_records(checkpoint, read_needed, here, unneeded), losses)
     else:
         yield from (losses.sift(record, plan) for record in saved_records(checkpoint, read, here))
-    losses.check()
+    if not checkpoint.skips_unloadable:
+        losses.check()
 
 
 def saved_records(
@@ -118,11 +120,11 @@ def check_savepoint(
     plan: Plan,
     checked: Container[str] = (),
     is_early: bool = False,
-) -> bool:
+) -> str:
     """Load a savepoint with the code in this process, and keep nothing. Raises Refused if data would be lost.
 
-    Returns whether no value was left out. The files in `checked` have passed an earlier call. If it `is_early`, the
-    topology still runs, so tuples that wait are of no concern.
+    Returns a description of the values that would be left out, or "". The files in `checked` have passed an earlier
+    call. If it `is_early`, the topology still runs, so tuples that wait are of no concern.
     """
     redistribution, losses = Redistribution(StateMapping(savepoint, plan)), Losses()
     cannot = f"{plan.name} cannot continue from this savepoint"
@@ -134,18 +136,18 @@ def check_savepoint(
             converted_keys.check(record)
             if record[1] in WHOLE:  # finding the task of each key would take long, and cannot fail
                 list(redistribution.moved(record))
-        losses.check()
-        is_refused = any(isinstance(loss.error, ClassChanged) for loss in losses.found.values())
-        if not is_refused and may_merge_keys(savepoint, plan):
+        if not savepoint.skips_unloadable:
+            losses.check(HOW_TO_SKIP)
+            for loss in losses.found.values():
+                if isinstance(loss.error, ClassChanged):
+                    raise StoreError(str(loss), loss.fix + HOW_TO_SKIP)
+        if may_merge_keys(savepoint, plan):
             check_keys(savepoint, read, redistribution.mapping, checked)
     except StoreError as error:
         raise Refused(f"{cannot}: {error.message}", error.fix) from None
-    for loss in losses.found.values():
-        if isinstance(loss.error, ClassChanged):
-            raise Refused(f"{cannot}: {loss}", loss.fix)
     for name, count in redistribution.stranded.items():
         raise Refused(f"{cannot}: no bolt takes over {count:,} row(s) that are waiting in '{name}'", how_to_fix(name))
-    return not losses.found
+    return losses.describe()
 
 
 class Redistribution:

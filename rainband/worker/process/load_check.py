@@ -57,10 +57,10 @@ def load_everything(home: Path, nimbus: NimbusConnection) -> LoadResult:
         if request.warm_ups:
             return LoadResult()
         read = SavepointFiles(savepoint, {}, home.parent, home, nimbus.call).read
-        is_whole = check_savepoint(savepoint, read, plan, checked=set(request.checked), is_early=request.is_early)
+        unloadable = check_savepoint(savepoint, read, plan, checked=set(request.checked), is_early=request.is_early)
     except (RainbandError, OSError) as error:
         return LoadResult(error.message, error.fix) if isinstance(error, RainbandError) else LoadResult(str(error))
-    return LoadResult(is_whole=is_whole)
+    return LoadResult(is_whole=not unloadable, unloadable=unloadable)
 
 
 def end_with(parent: int) -> None:

@@ -82,7 +82,7 @@ def cluster():
 def deploy(cluster, monkeypatch):
     """Old and new code share this process. The new classes take over once the old version has saved its state."""
 
-    def deploy(source, place, bolt=Keep, tasks=2):
+    def deploy(source, place, bolt=Keep, tasks=2, **options):
         module = types.ModuleType("models")
 
         def import_new_classes():
@@ -100,7 +100,7 @@ def deploy(cluster, monkeypatch):
         builder = TopologyBuilder("job", config)
         builder.set_spout("script", Script())
         builder.set_bolt("keep", bolt(), parallelism=tasks).fields_grouping("script", ["key"])
-        running = cluster.submit(builder.create_topology(), replace=True)
+        running = cluster.submit(builder.create_topology(), replace=True, **options)
         cluster.advance(0.2)
         return running
 
@@ -222,3 +222,11 @@ def test_keys_that_stay_apart_may_lose_a_field(cluster, deploy, place):
         add(cluster, row)
     running = deploy(ACCOUNT, place)
     assert [running.state("keep", evaluated(f"Account({number})")) for number in (7, 8)] == [{"value": 3}, {"value": 4}]
+
+
+@pytest.mark.parametrize("place", MEMORY_MB)
+def test_keys_that_cannot_be_loaded_can_be_skipped(cluster, deploy, place):
+    deploy(ACCOUNT, place)
+    add(cluster, ("Account(7)", "1"), ("2", "2"))
+    running = deploy(f"{ACCOUNT}; region: str", place, skip_unloadable=True)
+    assert dict(running.scan("keep")) == {(2,): {"value": 2}}

@@ -200,6 +200,15 @@ def test_classes_that_do_not_fit_the_state_are_refused(deploy, monkeypatch):
     assert deploy(job(Pay(), "a"), drop_state=["bolt.status"]).state("bolt", "a") == {}
 
 
+def test_values_of_a_changed_class_can_be_skipped(deploy, monkeypatch):
+    deploy(job(Pay(), "a"))
+    monkeypatch.delitem(Status._member_map_, "PAID")
+    monkeypatch.setattr("rainband.state.pickles.reducer_of", lambda kind: lambda value: (member, (kind, value.name)))
+    running = deploy(job(Pay(), "a"), skip_unloadable=True)
+    assert running.state("bolt", "a") == {}
+    assert "the member PAID" in running.errors("bolt")[0].error
+
+
 class Fragile:
     loads = True
 
@@ -221,18 +230,42 @@ class Keeps(StatefulBolt):
 
 
 @pytest.mark.parametrize("config", [{}, {"topology.state.memory.mb": 1}])
-def test_a_value_that_cannot_be_loaded_is_left_out(deploy, monkeypatch, config):
-    deploy(job(Keeps(), [0, 1]), config=config)
+def test_a_value_that_cannot_be_loaded_is_left_out_only_on_request(deploy, monkeypatch, config):
+    running = deploy(job(Keeps(), [0, 1]), config=config)
     monkeypatch.setattr(Fragile, "loads", False)
-    running = deploy(job(Keeps(), [0, 1], tasks=2), config=config)
+    problem = "'bolt.many' for the key 1 cannot be loaded: ValueError: not today; nor can 2 others.*--skip-unloadable"
+    assert_refused(running, deploy, job(Keeps(), [0, 1]), problem, config=config)
+    running = deploy(job(Keeps(), [0, 1], tasks=2), config=config, skip_unloadable=True)
     assert (running.state("bolt", 0)["one"], running.state("bolt", 1)) == ("fine", {"many": [2], "named": {"b": 2}})
     assert "for the key 1 cannot be loaded: ValueError: not today" in running.errors("bolt")[0].error
 
 
-def test_many_such_values_refuse_the_deploy(deploy, monkeypatch):
+def test_many_such_values_refuse_the_deploy(cluster, deploy, monkeypatch):
     running = deploy(job(Keeps(), range(40)))
     monkeypatch.setattr(Fragile, "loads", False)
-    assert_refused(running, deploy, job(Keeps(), range(40)), "nor can 116 others")
+    assert_refused(running, deploy, job(Keeps(), range(40)), "nor can 116 others.*--skip-unloadable")
+    assert deploy(job(Keeps(), range(40)), skip_unloadable=True).state("bolt", 39) == {"many": [2], "named": {"b": 2}}
+    monkeypatch.setattr(Fragile, "loads", True)
+    running.rollback(with_state=True)
+    cluster.advance(1)
+    assert isinstance(running.state("bolt", 39)["one"], Fragile)
+
+
+@pytest.mark.parametrize("change", ["rollback", "rebalance", "restore"])
+def test_only_a_deploy_needs_consent_to_leave_out_a_value(cluster, deploy, monkeypatch, tmp_path, change):
+    deploy(job(Keeps(), [0, 1]))
+    running = deploy(job(Keeps(), [0, 1]))
+    monkeypatch.setattr(Fragile, "loads", False)
+    if change == "rollback":
+        running.rollback()
+    elif change == "rebalance":
+        running.rebalance(parallelism={"bolt": 2})
+    else:
+        running.kill(savepoint=tmp_path / "saved")
+        cluster.advance(5)
+        running = cluster.submit(job(Keeps(), [0, 1]), start_from=tmp_path / "saved")
+    cluster.advance(5)
+    assert running.state("bolt", 1) == {"many": [2], "named": {"b": 2}}
 
 
 class BrokenWindow(Sizes):

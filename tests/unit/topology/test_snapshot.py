@@ -10,6 +10,7 @@ import msgspec
 import pytest
 
 from rainband.messaging.values import decode_rows, encode_rows
+from rainband.models import model_fields
 from rainband.topology.snapshot import take_snapshot
 
 SCRIPT = """
@@ -115,3 +116,27 @@ def test_a_struct_of_the_script_keeps_its_fields(monkeypatch: pytest.MonkeyPatch
     assert msgspec.json.decode(b'{"itemName":"tea","cents":3}', type=worker.Order) == order
     with pytest.raises(ValueError, match="below 0"):
         worker.Order("tea", cents=-1)
+
+
+DATACLASS = """
+from dataclasses import dataclass, field
+
+@dataclass
+class Order:
+    item: str
+    tip: int = 0
+    notes: list[str] = field(default_factory=list)
+"""
+
+
+def test_a_dataclass_of_the_script_keeps_its_defaults(monkeypatch):
+    script = ModuleType("__main__")
+    monkeypatch.setitem(sys.modules, "__main__", script)
+    exec(DATACLASS, vars(script))
+    taken, _ = take_snapshot(script.Order)
+    monkeypatch.setitem(sys.modules, "__main__", ModuleType("__main__"))
+    monkeypatch.setattr("cloudpickle.cloudpickle._DYNAMIC_CLASS_TRACKER_BY_ID", {})  # a worker has seen no class yet
+    order = pickle.loads(taken.pickle)
+    assert order is not script.Order
+    assert [field.default and field.default(None) for field in model_fields(order)] == [None, 0, []]
+    assert msgspec.json.decode(b'{"item":"tea"}', type=order) == order("tea", 0, [])
