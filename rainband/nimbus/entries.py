@@ -18,6 +18,7 @@ import msgspec
 from rainband.cluster.store import Change, Delete, Put
 from rainband.errors import InvalidTopology
 from rainband.nimbus.deploys.lifecycle import Phase, TopologyAction, TopologyEvent, step
+from rainband.nimbus.placement.scheduler import workers_wanted
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.deploys import KeptVersion
 from rainband.records.lineage import Lineage, lineage_or_implied
@@ -114,6 +115,11 @@ class TopologyEntry:
     def state_url(self) -> str:
         """Where all hosts store its state, or ''."""
         return str(self.plan.config.get("topology.state.url") or "") if self.plan.has_state else ""
+
+    @property
+    def workers_wanted(self) -> int:
+        """How many workers the topology needs."""
+        return workers_wanted(len(self.plan.executors()), self.plan.workers)
 
     @cached_property
     def where(self) -> dict[Executor, Slot]:

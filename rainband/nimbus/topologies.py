@@ -60,6 +60,7 @@ class KnownTopology:
     positions_due: float = 0.0
     checkpoint_writer: CheckpointWriter = field(default_factory=CheckpointWriter)
     missing: int = 0  # how many slots it lacks
+    shortage: str = ""  # the resources that the last attempt to place it lacked
     due: float | None = None  # when its wait ends at the latest, even with pending tuples
     # Since when each supervisor has reported during the wait: see `pauses.paused_and_empty`.
     heard_since: dict[str, float] = field(default_factory=dict)

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 from rainband.nimbus.deploys.lifecycle import Phase
 from rainband.nimbus.entries import TopologyEntry, read_entries
 from rainband.nimbus.placement.drains import read_drained
-from rainband.nimbus.reporting.views import workers_wanted_by
 from rainband.records.placement import Slot, TopologyStatus
 from simulation.control import DAMAGED, POOR
 from simulation.ensemble import SLOW_TICKS
@@ -88,7 +87,7 @@ class Laws:
         for topology_id, entry in new.items():
             self._waits(topology_id, old.get(topology_id), entry)
             self._versions(topology_id, entry)
-            is_short = entry.plan.moves_state and 0 < len(entry.slots) < workers_wanted_by(entry)
+            is_short = entry.plan.moves_state and 0 < len(entry.slots) < entry.workers_wanted
             if is_short or entry.phase is Phase.COPYING or entry.supervisors & read_drained(after).keys():
                 self.restless.add(entry.name)
             for slot in entry.slots - (old[topology_id].slots if topology_id in old else set()):

@@ -15,7 +15,6 @@ from rainband.nimbus.deploys.lifecycle import TopologyEvent
 from rainband.nimbus.deploys.transitions import Transitions
 from rainband.nimbus.entries import COUNTER, removal, unreadable
 from rainband.nimbus.placement import assignments
-from rainband.nimbus.reporting import views
 from rainband.nimbus.topologies import KnownTopologies
 from rainband.records.placement import TopologyStatus
 from rainband.records.requests import Activate, Deactivate, Done, GetLeftStaged, Kill, Rebalance, Response
@@ -78,7 +77,7 @@ class Commands:
         if rescales := new.plan.tasks != entry.plan.tasks:
             rescaling.check(entry.plan, new.plan, known.positions, self._topologies.last_checkpoint(entry))
         if request.workers is not None or (rescales and entry.slots):
-            self._capacity.check(new, views.workers_wanted_by(new))
+            self._capacity.check(new, new.workers_wanted)
         elif request.parallelism and entry.slots:
             self._capacity.check(new, 0)
         if statistics.rebalance_outcome is not RebalanceOutcome.OK:  # the client would take it for this one's

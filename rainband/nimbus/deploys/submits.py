@@ -159,7 +159,7 @@ class Submits:
         else:
             check_can_follow(old.plan, following, self._topologies.by_id[old.topology_id].positions)
         # Once `old` has ended, it is too late to find out that `new` has no room.
-        self._capacity.check(new, views.workers_wanted_by(new))
+        self._capacity.check(new, new.workers_wanted)
         entry = old.with_row(successor=following)
         self._transitions.begin(entry, TopologyEvent.KILL, wait_s, now, Put(COUNTER, b"%d" % new.row.number))
         self._topologies.counter = new.row.number

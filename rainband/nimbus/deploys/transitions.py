@@ -27,7 +27,6 @@ from rainband.nimbus.deploys.handover import handed_on
 from rainband.nimbus.deploys.lifecycle import Phase, TopologyAction, TopologyEvent
 from rainband.nimbus.entries import TopologyEntry
 from rainband.nimbus.placement import assignments
-from rainband.nimbus.reporting import views
 from rainband.nimbus.reporting.tallies import inherited
 from rainband.nimbus.topologies import KnownTopologies, KnownTopology
 from rainband.records.deploys import CopyEarly
@@ -220,7 +219,7 @@ class Transitions:
                 new = TopologyEntry(following.row, Plan.decode(following.plan))
                 rescaling.check(entry.plan, new.plan, known.positions, following.row.start)
                 if entry.slots:
-                    self._topologies.capacity.check(new, views.workers_wanted_by(new))
+                    self._topologies.capacity.check(new, new.workers_wanted)
                 self._hand_over(known)
         except Refused as error:
             status, _ = entry.step(TopologyEvent.CANCEL)

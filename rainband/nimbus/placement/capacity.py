@@ -111,7 +111,7 @@ class Capacity:
         """Raises Refused unless there are slots for so many workers, and the resources for its plan."""
         if not self.registry.awaits():
             usable = self.usable(entry, leaving=True)
-            views.check_slots(entry, workers, len(usable))
+            _check_slots(entry, workers, len(usable))
             self._check_resources(entry, usable)
 
     def check_new(self, entry: TopologyEntry) -> None:
@@ -133,7 +133,7 @@ class Capacity:
         if not entry.plan.resources or not even.slots:
             return even
         needs = {executor: entry.plan.resources_of([executor]) for executor in even.slots}
-        asked, workers = total(needs.values()), views.workers_wanted_by(entry)
+        asked, workers = total(needs.values()), entry.workers_wanted
         free = {name: self._free(entry, name, asked, rebalance) for name in {slot.supervisor for slot in usable}}
         if packing.fits(needs, even.slots, free):
             return even
@@ -163,3 +163,12 @@ def _is_deploy(running: TopologyEntry, entry: TopologyEntry) -> bool:
     """Whether `entry` is a new version, which may well run where the old one has failed."""
     has_rescaled_successor = running.row.successor is not None and running.phase is not Phase.REPLACING
     return entry.topology_id != running.topology_id and not has_rescaled_successor
+
+
+def _check_slots(entry: TopologyEntry, wanted: int, usable: int) -> None:
+    """Raises Refused if fewer slots are `usable` than workers wanted."""
+    if usable < wanted:
+        raise Refused(
+            f"{entry.name} cannot have {wanted} workers: {views.count_slots(usable)} free or its own",
+            "Use fewer workers, or start another supervisor",
+        )

@@ -24,7 +24,6 @@ from rainband.nimbus.deploys.transitions import Transitions
 from rainband.nimbus.entries import TopologyEntry
 from rainband.nimbus.hosts.registry import SILENT_S
 from rainband.nimbus.placement.capacity import Capacity
-from rainband.nimbus.reporting.views import workers_wanted_by
 from rainband.nimbus.topologies import KnownTopologies
 from rainband.records.drains import Drain, DrainProgress
 from rainband.records.heartbeats import SupervisorHeartbeat
@@ -109,7 +108,7 @@ class Drains:
         if any(entries[one].phase is Phase.COPYING or is_paused_to_copy(entries[one]) for one in self._tried):
             return None
         pinned = filter(self._topologies.is_pinned, entries.values())
-        short = [one for one in pinned if len(one.slots) < workers_wanted_by(one)]
+        short = [one for one in pinned if len(one.slots) < one.workers_wanted]
         for entry in [*leaving(self._capacity), *short]:
             if entry.phase is Phase.RUNNING and not self._obstacle(entry):
                 slots = set(self._capacity.elsewhere(entry).slots.values())

@@ -14,7 +14,6 @@ from math import inf
 from rainband.nimbus.deploys.admission import can_run, release_of
 from rainband.nimbus.entries import TopologyEntry
 from rainband.nimbus.placement.scheduler import workers_wanted
-from rainband.nimbus.reporting.views import workers_wanted_by
 from rainband.nimbus.topologies import KnownTopologies, KnownTopology
 from rainband.records.placement import TopologyStatus
 
@@ -64,7 +63,7 @@ class Rescheduler:
         topologies, entry = self._topologies, known.entry
         is_pinned = topologies.is_pinned(entry)
         if self._keeps_its_slots(entry, is_pinned):
-            known.missing, known.statistics.shortage = _slots_missing(entry), ""
+            known.missing, known.shortage = _slots_missing(entry), ""
             if is_pinned or not known.missing:
                 return
             if self._may_have_room:  # the retry is still to come, and older topologies go first
@@ -74,7 +73,7 @@ class Rescheduler:
         new = topologies.scheduled(entry, schedule)
         if new is not entry:
             topologies.write(entry, new)
-        known.missing, known.statistics.shortage = schedule.missing, schedule.shortage
+        known.missing, known.shortage = schedule.missing, schedule.shortage
         self._lacking.add(entry.topology_id)  # until a check finds that it has everything
 
     def _affects(self, supervisor: str, known: KnownTopology) -> bool:
@@ -106,10 +105,10 @@ class Rescheduler:
 
 
 def _lacks_only_slots(known: KnownTopology) -> bool:
-    return known.missing == _slots_missing(known.entry) and not known.statistics.shortage
+    return known.missing == _slots_missing(known.entry) and not known.shortage
 
 
 def _slots_missing(entry: TopologyEntry) -> int:
     if entry.assignment is None:
-        return workers_wanted_by(entry)
+        return entry.workers_wanted
     return workers_wanted(len(entry.where), entry.plan.workers) - len(entry.slots)

@@ -120,9 +120,10 @@ class Queries:
         statistics = known.statistics.statistics(
             entry,
             missing=known.missing,
-            wanted=views.workers_wanted_by(entry),
+            wanted=entry.workers_wanted,
             uptime_s=views.uptime_s(entry, wall),
             probe=known.prober.result,
+            shortage=known.shortage,
         )
         if labels := entry.plan.labels:
             statistics = msgspec.structs.replace(statistics, labels=labels)

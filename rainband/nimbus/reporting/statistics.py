@@ -33,7 +33,6 @@ class TopologyStatistics:
 
     def __init__(self, reports: WorkerReports) -> None:
         self.reports = reports
-        self.shortage = ""  # of the last try to place it
         self.scaling = ""
         self.rebalance_outcome = RebalanceOutcome.OK
         self._given_up_before: dict[str, int] = {}
@@ -76,7 +75,14 @@ class TopologyStatistics:
         self._forget_at = earlier.reports.heard_at + LATELY_S if recent else earlier._forget_at
 
     def statistics(
-        self, entry: TopologyEntry, *, missing: int, wanted: int, uptime_s: float, probe: Probe | None = None
+        self,
+        entry: TopologyEntry,
+        *,
+        missing: int,
+        wanted: int,
+        uptime_s: float,
+        probe: Probe | None = None,
+        shortage: str = "",
     ) -> Statistics:
         present = [self.reports.newest[slot] for slot in sorted(entry.slots) if self.reports.beat(slot) is not None]
         totals = self._totals()
@@ -115,7 +121,7 @@ class TopologyStatistics:
             workers_wanted=wanted,
             workers_running=self.reports.running(entry),
             slots_missing=missing,
-            shortage=self.shortage if missing else "",
+            shortage=shortage if missing else "",
             restarts=self.reports.restarts(),
             workers=tuple([without_histograms(heard.beat) for heard in present]),
             counters=dict(sorted(counters.items())),

@@ -21,7 +21,6 @@ from rainband.errors import (
 from rainband.nimbus.deploys.lifecycle import Phase
 from rainband.nimbus.entries import TopologyEntry, unreadable
 from rainband.nimbus.hosts.registry import SupervisorRegistry
-from rainband.nimbus.placement.scheduler import workers_wanted
 from rainband.records.requests import Done
 from rainband.records.statistics import ClusterSummary, TopologySummary
 
@@ -43,15 +42,6 @@ def name_in_use(name: str, entry: TopologyEntry) -> TopologyExists:
     return TopologyExists(f"the name {name} is in use", f"{fix}. It is {entry.shown_status}")
 
 
-def check_slots(entry: TopologyEntry, wanted: int, usable: int) -> None:
-    """Raises Refused if fewer slots are `usable` than workers wanted."""
-    if usable < wanted:
-        raise Refused(
-            f"{entry.name} cannot have {wanted} workers: {count_slots(usable)} free or its own",
-            "Use fewer workers, or start another supervisor",
-        )
-
-
 def check_component(entry: TopologyEntry, component: str | None) -> None:
     """Raises Refused if the topology has no such component."""
     if component is not None and component not in entry.plan.components:
@@ -60,18 +50,11 @@ def check_component(entry: TopologyEntry, component: str | None) -> None:
         raise Refused(f"{entry.name} has no component {component[:80]!r}", fix)
 
 
-def workers_wanted_by(entry: TopologyEntry) -> int:
-    """How many workers the topology needs."""
-    return workers_wanted(len(entry.plan.executors()), entry.plan.workers)
-
-
 def submit_answer(entry: TopologyEntry, missing: int) -> Done:
     """The answer to its Submit."""
     if entry.assignment is not None:
         return Done(entry.topology_id)
-    return Done(
-        entry.topology_id, f"needs {count_slots(workers_wanted_by(entry))}, {workers_wanted_by(entry) - missing} free"
-    )
+    return Done(entry.topology_id, f"needs {count_slots(entry.workers_wanted)}, {entry.workers_wanted - missing} free")
 
 
 def count_slots(number: int) -> str:
@@ -91,7 +74,7 @@ def summary(
         name=entry.name,
         topology_id=entry.topology_id,
         status=entry.shown_status,
-        workers=workers_wanted_by(entry),
+        workers=entry.workers_wanted,
         executors=len(entry.plan.executors()),
         tasks=sum(component.tasks for component in entry.plan.components.values()),
         uptime_s=uptime_s(entry, wall),

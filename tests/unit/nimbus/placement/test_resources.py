@@ -122,8 +122,8 @@ def test_a_shortage_is_not_reported_once_only_slots_are_missing():
     cluster = Cluster(a=LARGE)
     cluster.submit("first", workers=2)
     cluster.submit(workers=1, resources={"gpu": 1})
-    statistics = cluster.nimbus._topologies.find("t").statistics
+    known = cluster.nimbus._topologies.find("t")
     cluster.ask(heartbeat("a", ports=(6700, 6701, 6702), resources=SMALL))
-    assert "gpu" in statistics.shortage
+    assert "gpu" in known.shortage
     cluster.ask(heartbeat("a", resources=LARGE))
-    assert statistics.shortage == ""
+    assert known.shortage == ""
