@@ -14,6 +14,7 @@ sources = sample_fixture("sources.zip", is_costly=True)
 changes = sample_fixture("changes.zip", is_costly=True, takes_oldest=False)
 steps = sample_fixture("steps.zip", is_costly=True, takes_oldest=False)
 chains = sample_fixture("chains.zip", is_costly=True)
+blocks = sample_fixture("blocks.zip", is_costly=True)
 
 SOURCES = "iterable webhook postgres_growing mariadb_growing postgres_changes kafka redis rabbitmq mqtt".split()
 
@@ -74,3 +75,12 @@ def test_alternating_chains_and_open_sliding_windows_continue(chains):
     with shop_job.cluster_of(chains, corrected="yes") as client:
         for name in chains_job.NAMES:
             check_shop(client.topology(name), chains, name)
+
+
+def test_long_lists_and_window_blocks_continue(blocks):
+    import blocks_job
+    import shop_job
+
+    with shop_job.cluster_of(blocks, corrected="yes") as client:
+        for name in blocks_job.NAMES:
+            check_shop(client.topology(name), blocks, name)

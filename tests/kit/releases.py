@@ -15,7 +15,7 @@ from rainband import LocalCluster, NotReached
 
 PROMISES = Path(__file__).parents[1] / "unit" / "promises"
 JOBS = PROMISES / "job"
-RELEASES = ["256525f", "fc7e9dff", "b7059b58", "40e9d2e0", "79a038e6", "caf59a26"]
+RELEASES = ["256525f", "fc7e9dff", "b7059b58", "40e9d2e0", "79a038e6", "caf59a26", "3ed2be9c"]
 
 
 def parse(text):

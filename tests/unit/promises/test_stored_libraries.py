@@ -10,6 +10,8 @@ shop = sample_fixture("shop.zip")
 changes = sample_fixture("changes.zip")
 sources = sample_fixture("sources.zip")
 steps = sample_fixture("steps.zip")
+blocks = sample_fixture("blocks.zip")
+mirror = sample_fixture("mirror.zip")
 
 
 @pytest.mark.slow
@@ -50,3 +52,27 @@ def test_a_savepoint_with_a_lineage(steps, name):
             letter = running.dead_letters().letters[0]
             assert (letter.component, letter.values["id"]) == ("shares_each-failures", BAD)
         check_shop(running, steps, name)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["blocks", "lists"])
+def test_a_savepoint_with_long_lists_and_window_blocks(blocks, name):
+    from shop_job import secrets
+
+    with LocalCluster(virtual_clock=True, secrets=secrets(blocks)) as cluster:
+        running = cluster.submit(load_topology(JOBS / "blocks_job.py", name), start_from=f"{name}.savepoint")
+        check_shop(running, blocks, name)
+
+
+@pytest.mark.slow
+def test_a_folder_mirror_finds_what_changed_since_its_savepoint(mirror):
+    import blocks_job as job
+
+    (mirror / "documents" / "deleted.txt").unlink()
+    (mirror / "documents" / "edited.txt").write_text("new content")
+    (mirror / "documents" / "added.txt").write_text("added")
+    with LocalCluster() as cluster:
+        running = cluster.submit(job.mirror(), start_from="mirror.savepoint")
+        running.wait_until(lambda _: len(job.changes_of(running)) >= 6, 90)
+        changes = [change for change in job.changes_of(running) if change[0] != "snapshot"]
+        assert changes == [("delete", "deleted.txt"), ("insert", "added.txt"), ("update", "edited.txt")]
