@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import partial
 from importlib.util import find_spec
 from pathlib import Path
@@ -21,8 +22,8 @@ POSTGRES_FORMATS = """SELECT set_config('DateStyle', 'ISO', true), set_config('I
     set_config('extra_float_digits', '3', true)"""
 
 
-def engine_of(who: str, text: str, *, makes_folder: bool = True) -> Engine:
-    """An engine that has not connected yet. Raises UsageError, which quotes nothing of the URL."""
+def parse_url(who: str, text: str) -> sql.URL:
+    """The URL with an installed driver and its default options. Raises UsageError, which quotes nothing of the URL."""
     try:
         url = sql.make_url(text.strip())
     except (sql.exc.ArgumentError, ValueError):
@@ -37,8 +38,6 @@ def engine_of(who: str, text: str, *, makes_folder: bool = True) -> Engine:
         url = url.set(drivername="postgresql+psycopg")  # the URL is that of the user's web application
     if url.drivername in ("mysql", "mariadb") and find_spec("MySQLdb") is None:
         url = url.set(drivername=f"{url.drivername}+pymysql")
-    if makes_folder and url.get_backend_name() == "sqlite" and url.database:
-        Path(url.database).parent.mkdir(parents=True, exist_ok=True)
     try:
         driver = url.get_dialect().driver
     except sql.exc.NoSuchModuleError:
@@ -47,6 +46,15 @@ def engine_of(who: str, text: str, *, makes_folder: bool = True) -> Engine:
     if driver == "psycopg":
         defaults = {**LIBPQ_DEFAULTS, "client_encoding": "utf8"}  # or a database in SQL_ASCII gives bytes for text
         url = url.set(query={name: str(value) for name, value in defaults.items()} | dict(url.query))
+    return url
+
+
+def engine_of(who: str, text: str, *, makes_folder: bool = True) -> Engine:
+    """An engine that has not connected yet. Raises UsageError, which quotes nothing of the URL."""
+    url = parse_url(who, text)
+    if makes_folder and url.get_backend_name() == "sqlite" and url.database:
+        Path(url.database).parent.mkdir(parents=True, exist_ok=True)
+    driver = url.get_dialect().driver
     # A prepared statement fails once another task has widened a column.
     options = {"prepare_threshold": None} if driver == "psycopg" else {}
     try:
@@ -60,6 +68,29 @@ def engine_of(who: str, text: str, *, makes_folder: bool = True) -> Engine:
         preparer.reserved_words = preparer.reserved_words | {"nothing", "returning"}  # which SQLAlchemy does not quote
         sql.event.listen(engine, "checkout", partial(_check_same_file, url.database or ""))
     return engine
+
+
+def follow_url(engine: Engine, who: str, read_url: Callable[[], str]) -> None:
+    """Make each new connection of `engine` use the URL that `read_url` returns at that time.
+
+    The engine itself is kept, because users' subclasses add their own listeners to it.
+    """
+    _, first_options = engine.dialect.create_connect_args(engine.url)
+    changed_names: set[str] = set()
+
+    def update_arguments(dialect: Any, _record: Any, arguments: list[Any], options: dict[str, Any]) -> None:
+        url = parse_url(who, read_url())
+        if url.get_dialect() is not engine.url.get_dialect():
+            raise UsageError(f"{who}: its secret now names another kind of database", "Change it back, or deploy")
+        arguments[:], new_options = dialect.create_connect_args(url)
+        changed_names.update(
+            name for name in {*first_options, *new_options} if first_options.get(name) != new_options.get(name)
+        )
+        for name in changed_names:
+            options.pop(name, None)
+        options.update({name: new_options[name] for name in changed_names.intersection(new_options)})
+
+    sql.event.listen(engine, "do_connect", update_arguments)
 
 
 def inode_of(path: str) -> int:
