@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import io
+import json
 import logging
 import re
 import threading
-from collections.abc import Callable
-from datetime import UTC, datetime
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from datetime import UTC, date, datetime
 from typing import Any
 
 import msgspec
@@ -23,6 +25,11 @@ STREAMS = ("stdout", "stderr")
 TOPOLOGY_ID = re.compile(r"(?<![\w.-])([\w.-]+)-\d+-\d{10}\b")
 ENGINE = ("rainband.worker", "rainband.messaging")  # these log between the turns of tasks
 PRINTED_BYTES_MAX = 1 << 16
+RECORD_ATTRIBUTES = {*vars(logging.makeLogRecord({})), "message", "asctime"}
+LEVEL_KEYS = ("level", "levelname", "severity")
+LEVELS = {name: name for name in ("DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL")}
+LEVELS |= {"WARN": "WARNING", "EXCEPTION": "ERROR", "FATAL": "CRITICAL"}
+FIELD_DEPTH_MAX = 10
 
 
 class Origin(msgspec.Struct, frozen=True):
@@ -51,15 +58,57 @@ class LogLine(msgspec.Struct, frozen=True, omit_defaults=True):
     task: int | None
     message: str
     audit: Any = None
+    fields: Any = None  # the `extra` of a log record, or the object on a printed line
 
 
-def json_line(at: float, level: str, logger: str, origin: Origin, message: str, audit: object = None) -> str:
+def json_line(
+    at: float,
+    level: str,
+    logger: str,
+    origin: Origin,
+    message: str,
+    audit: object = None,
+    fields: Mapping[str, object] | None = None,
+) -> str:
     """A line without its line break. `at` is wall time."""
     time = datetime.fromtimestamp(at, UTC)
     # Mask first: in encoded text, a password could seem to go on beyond the end of the message.
     message = without_passwords(without_surrogates(message))
     line = LogLine(time, level, logger, origin.topology, origin.worker, origin.component, origin.task, message, audit)
+    if fields:
+        line = msgspec.structs.replace(line, fields=to_field(fields))
     return msgspec.json.encode(line).decode()
+
+
+def to_field(value: object, parents: tuple[int, ...] = ()) -> object:
+    """Convert a user's value to one that JSON can hold, without the passwords in URLs. Other types become text."""
+    if value is None or type(value) in (bool, int, float):
+        return value
+    if isinstance(value, Mapping | list | tuple | set | frozenset):
+        if id(value) in parents or len(parents) >= FIELD_DEPTH_MAX:
+            return "..."
+        parents = (*parents, id(value))
+        if isinstance(value, Mapping):
+            return {str(to_field(str(key))): to_field(item, parents) for key, item in value.items()}
+        return [to_field(item, parents) for item in value]
+    try:
+        text = value.isoformat() if isinstance(value, date) else str(value)
+    except Exception:
+        text = f"<{type(value).__name__}>"
+    return without_passwords(without_surrogates(text))
+
+
+def printed_line(at: float, stream: str, origin: Origin, text: str) -> str:
+    """Return the JSON line for a printed line. If that is a JSON object, as structlog prints, its level is kept."""
+    # The command line prints the error that ends a daemon in this form.
+    level = "ERROR" if stream == "stderr" and text.startswith("error: ") else "INFO"
+    fields: dict[str, object] = {}
+    if text.startswith("{"):
+        with suppress(ValueError, RecursionError):
+            fields = json.loads(text)
+    named = [str(fields[key]).upper() for key in LEVEL_KEYS if key in fields]
+    level = next((LEVELS[name] for name in named if name in LEVELS), level)
+    return json_line(at, level, stream, origin, text, fields=fields)
 
 
 def topology_in(text: str) -> str | None:
@@ -115,7 +164,12 @@ class JsonFormat(logging.Formatter):
         if isinstance(told := getattr(record, "origin", None), Origin):
             topology, component, task = told.topology or topology, told.component, told.task
         origin = Origin(topology, origin.worker, component, task)
-        return json_line(record.created, record.levelname, record.name, origin, message)
+        fields = {
+            name: value
+            for name, value in vars(record).items()
+            if name not in RECORD_ATTRIBUTES and not isinstance(value, Origin)
+        }
+        return json_line(record.created, record.levelname, record.name, origin, message, fields=fields)
 
 
 class LineHandler(logging.Handler):
@@ -164,9 +218,7 @@ class PrintedLines(io.RawIOBase):
         elif rest:
             self._begun[thread] = rest
         for line in filter(None, lines):
-            # The command line prints the error that ends a daemon in this form.
-            level = "ERROR" if self.name == "stderr" and line.startswith(b"error: ") else "INFO"
-            self._put(json_line(self._clock.wall(), level, self.name, self._origin(), line.decode(errors="replace")))
+            self._put(printed_line(self._clock.wall(), self.name, self._origin(), line.decode(errors="replace")))
         return len(given)
 
     def flush(self) -> None:

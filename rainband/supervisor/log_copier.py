@@ -19,7 +19,7 @@ import msgspec
 from rainband.clock import SystemClock
 from rainband.errors import without_passwords
 from rainband.host.directories import write_file
-from rainband.logs.lines import Origin, json_line, parsed, topology_in
+from rainband.logs.lines import Origin, parsed, printed_line, topology_in
 
 POSITIONS = "copied.json"
 LOOK_S = 0.25
@@ -137,7 +137,7 @@ class LogCopier:
         if not self._as_json:
             return [f"{origin.topology} {origin.worker} | {without_passwords(line)}" for line in lines]
         now = SystemClock().wall()
-        return [line if parsed(line) else json_line(now, "INFO", "output", origin, line) for line in lines]
+        return [line if parsed(line) else printed_line(now, "output", origin, line) for line in lines]
 
     def _save(self) -> None:
         with contextlib.suppress(OSError):  # then the next supervisor copies some lines again

@@ -141,8 +141,11 @@ def entries_in(text: str, host: str, port: int, at: float, start: int = 0) -> It
 
 
 def entry_of(line: LogLine, host: str, port: int, offset: int) -> LogEntry:
-    """The entry for a line in JSON. As in text, a printed line has no level."""
-    text, level = (line.message, "") if line.logger in STREAMS else (f"{line.logger}: {line.message}", line.level)
+    """The entry for a line in JSON. As in text, a printed line has no level, unless it states one."""
+    text, level = f"{line.logger}: {line.message}", line.level
+    if line.logger in STREAMS:
+        text = line.message
+        level = line.level if line.fields else ""
     return LogEntry(line.time.timestamp(), host, port, text, level, line.component or "", line.task or 0, offset)
 
 

@@ -1,5 +1,6 @@
 import json
 import logging
+import math
 import os
 import subprocess
 import sys
@@ -71,3 +72,31 @@ def test_a_traceback_stays_in_the_line_of_its_task():
     assert "\n" not in line
     assert (parsed(line).component, parsed(line).task) == ("bill", 3)
     assert parsed(line).message.endswith("\nValueError: no number")
+
+
+def test_the_extra_of_a_record_becomes_its_fields():
+    cycle = []
+    cycle.append(cycle)
+    extra = {"order_id": 17, "url": "redis://ada:hunter2@db", "cycle": cycle, "by_day": {1: b"x"}, "ratio": math.nan}
+    record = logging.makeLogRecord({"name": "shop", "msg": "retrying", "levelname": "WARNING", **extra})
+    line = json.loads(JsonFormat().format(record))
+    assert (line["level"], line["message"]) == ("WARNING", "retrying")
+    expected = {"order_id": 17, "url": "redis://ada:***@db", "cycle": ["..."], "by_day": {"1": "b'x'"}, "ratio": None}
+    assert line["fields"] == expected
+    assert "fields" not in json.loads(JsonFormat().format(logging.makeLogRecord({"name": "a", **about("bill", 3)})))
+
+
+@pytest.mark.parametrize(
+    ("text", "level", "fields"),
+    [
+        ('{"event": "declined", "level": "error"}', "ERROR", {"event": "declined", "level": "error"}),
+        ('{"severity": "warn", "text": "\\ud800"}', "WARNING", {"severity": "warn", "text": "?"}),
+        ('{"level": 7}', "INFO", {"level": 7}),
+        ("{'level': 'error'}", "INFO", None),
+    ],
+)
+def test_a_printed_object_keeps_its_fields_and_level(text, level, fields):
+    lines = []
+    print(text, file=PrintedLines("stdout", lines.append).as_text())
+    line = parsed(lines[0])
+    assert (line.level, line.fields, line.message) == (level, fields, text)
