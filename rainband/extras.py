@@ -31,3 +31,14 @@ def requirements_of(extra: str | None) -> list[str]:
     if extra is None:
         return [package for package, _, marker in declared if not marker]
     return [package.strip() for package, _, marker in declared if f'extra == "{extra}"' in marker]
+
+
+def list_optional_requirements() -> set[str]:
+    """Return what any of the extras requires."""
+    from importlib.metadata import PackageNotFoundError, metadata  # slow to import
+
+    try:
+        extras = metadata("rainband").get_all("Provides-Extra") or ()
+    except PackageNotFoundError:
+        return set()
+    return {requirement for extra in extras for requirement in requirements_of(extra)}

@@ -6,13 +6,14 @@ import os
 import site
 import sys
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
 
 from rainband.cli.output import print_note
-from rainband.errors import UsageError
+from rainband.errors import Refused, UsageError
 
 if TYPE_CHECKING:
     from rainband.topology.graph import Topology
@@ -23,21 +24,37 @@ NONE = "none"
 def requirements_options(command: Callable[..., Any]) -> Callable[..., Any]:
     wheels = "Install the requirements from this folder, offline."
     packages = (
-        "A requirements file or pyproject.toml with the packages that the topology needs (repeatable; default: those "
-        f"in the script's header; {NONE}: install nothing)."
+        "A requirements file, pyproject.toml or uv.lock with the packages that the topology needs (repeatable; "
+        f"default: those in the script's header; {NONE}: install nothing)."
     )
     command = click.option("--wheels", metavar="DIR", help=wheels)(command)
     return click.option("--requirements", metavar="FILE", multiple=True, help=packages)(command)
 
 
+@dataclass
+class ListedRequirements:
+    """The requirements of a topology as they are written, before their versions are resolved."""
+
+    directory: Path
+    lines: list[str] = field(default_factory=list)
+    built_wheels: list[Path] = field(default_factory=list)
+
+
 def install_requirements(
     target: str, named: Sequence[str], wheels: str | None, warnings: list[str], *, submitting: bool
 ) -> list[str]:
-    """Make the packages of the topology FILE[:NAME] importable here. Returns them, pinned. Raises a RainbandError.
+    """Make the packages of the topology FILE[:NAME] importable here. Returns them, pinned. Raises a RainbandError."""
+    return install_listed(list_requirements(target, named, wheels, warnings, submitting=submitting))
+
+
+def list_requirements(
+    target: str, named: Sequence[str], wheels: str | None, warnings: list[str], *, submitting: bool
+) -> ListedRequirements:
+    """Read the `named` files, or else the header of the topology FILE[:NAME]. Raises a RainbandError.
 
     Warnings are added to `warnings`, and printed at once, because they may explain why the topology fails to load.
     """
-    from rainband.packaging.requirements import FOLDER, HASH, read_header, read_requirements
+    from rainband.packaging.requirements import FOLDER, HASH, REQUIRE_HASHES, read_header
     from rainband.supervisor import environments
 
     def warn(text: str) -> None:
@@ -51,26 +68,66 @@ def install_requirements(
     files = [] if named or default is None else [default]
     for name in named:
         files = [] if name == NONE else [*files, Path(name)]
-    if not files and (named or not script.is_file()):
-        return []
-    lines = [line for file in files for line in read_requirements(file)] if files else read_header(script)
     origin = files[0] if files else script
-    if wheels and not lines:
+    listed = ListedRequirements(origin.parent)
+    if not files and (named or not script.is_file()):
+        return listed
+    for file in files:
+        _add_file(listed, file, script, warn)
+    lines = listed.lines if files else read_header(script)
+    if wheels and not lines and not listed.built_wheels:
         raise UsageError("--wheels was given, but the topology requires no packages", "Add --requirements FILE")
-    if not lines:
-        return []
-    lines = list(dict.fromkeys(lines))  # uv rejects a second --index-url, even an equal one
-    if not (named or wheels or environments.find_uv()):
+    if lines and not (named or wheels or environments.find_uv()):
         warn(f"the packages that {origin} lists are not installed without uv: pip install uv")
-        return []
+        return ListedRequirements(origin.parent)
+    lines = list(dict.fromkeys(lines))  # uv rejects a second --index-url, even an equal one
     if wheels:
         if any(map(HASH.search, lines)):
             warn("--wheels skips the check of hashes, which a wheel that you have built cannot match")
-            lines = [HASH.sub("", line) for line in lines]
+        lines = [HASH.sub("", line) for line in lines if line != REQUIRE_HASHES]
         lines += ["--no-index", f"{FOLDER}{Path(wheels).resolve()}"]
-    if pinned := environments.resolve(lines, origin.parent):
-        cache = Path(os.environ.get("XDG_CACHE_HOME") or "~/.cache").expanduser() / "rainband" / "environments"
-        environment = environments.build(pinned, Path.cwd(), cache)
+    listed.lines = lines
+    return listed
+
+
+def _add_file(listed: ListedRequirements, file: Path, script: Path, warn: Callable[[str], None]) -> None:
+    """Add the packages of one file. Those of a project come from its lock, if that is current."""
+    from rainband.packaging.locks import LOCK, find_lock
+    from rainband.packaging.requirements import read_requirements
+    from rainband.supervisor.environments import build_wheel, export_lock
+
+    untested = "so the job gets the newest versions that are allowed, which you may not have tested. Run: uv lock"
+    lock = find_lock(file, script)
+    if lock is None:
+        lines = read_requirements(file)
+        if file.suffix.lower() == ".toml" and any(not line.startswith("-") for line in lines):
+            warn(f"{file} has no {LOCK}, {untested}")
+        listed.lines += lines
+        return
+    try:
+        export = export_lock(lock.project, check=True)
+    except Refused:
+        if file.name != LOCK:
+            warn(f"{lock.file} is out of date, or uv cannot check it, {untested}")
+            listed.lines += read_requirements(file)
+            return
+        export = export_lock(lock.project, check=False)
+        warn(f"{lock.file} is out of date, or uv cannot check it, so the job may lack packages. Run: uv lock")
+    print_note(f"using the versions in {lock.file}")
+    lines, local_packages = lock.split_export(export)
+    listed.lines += lines
+    listed.built_wheels += map(build_wheel, local_packages)
+
+
+def install_listed(listed: ListedRequirements) -> list[str]:
+    """Pin the requirements, and make their packages importable here. Returns the pins. Raises a RainbandError."""
+    from rainband.packaging.requirements import cache_folder
+    from rainband.supervisor import environments
+
+    pinned = environments.resolve(listed.lines, listed.directory) if listed.lines else []
+    pinned += dict.fromkeys(wheel.as_uri() for wheel in listed.built_wheels)
+    if pinned:
+        environment = environments.build(pinned, Path.cwd(), cache_folder() / "environments")
         sys.path.insert(0, str(environments.packages_of(environment)))
         site.addsitedir(sys.path[0])
         os.environ["PATH"] = f"{environment / 'bin'}{os.pathsep}{os.environ.get('PATH', os.defpath)}"

@@ -26,6 +26,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
+from rainband.config.settings import Config
 from rainband.errors import InvalidTopology, UsageError, VersionMismatch
 from rainband.packaging.imports import WORKER_IMPORTS, worker_imports
 from rainband.topology import advice
@@ -62,6 +63,7 @@ def build_bundle(topology: Topology, project: Path | None = None) -> bytes:
     Raises UsageError if the code is too large or cannot be read.
     """
     from rainband.packaging.project import ELSEWHERE, import_folders, project_files
+    from rainband.packaging.requirements import list_built_wheels
 
     for name, component in topology.components.items():
         if refusal := getattr(component, "not_on_cluster", None):
@@ -75,6 +77,8 @@ def build_bundle(topology: Topology, project: Path | None = None) -> bytes:
         entries |= {f"{CODE}/{name}": path for name, path in files.items()}
         if folders:
             entries[f"{CODE}/{IMPORT_FOLDERS}"] = os.fsencode("\n".join(folders))
+    wheels = list_built_wheels(Config(topology.plan.config)["topology.requirements"])
+    entries |= {f"{CODE}/{name}": path for name, path in wheels.items()}
     if topology.script:
         entries[SCRIPT] = topology.script.encode(errors="replace")
     for name in entries:

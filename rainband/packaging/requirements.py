@@ -8,6 +8,7 @@ import tomllib
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
+from urllib.parse import unquote
 
 import msgspec
 
@@ -23,7 +24,10 @@ PASSWORD = re.compile(r"://[^/\s:]*:(?!\$\{)[^/\s]*@")
 COMMENT = re.compile(r"(^|\s)#.*")
 HASH = re.compile(r"\s+--hash[ =]+(\w+:\w+)")
 NESTED = re.compile(r"(-r|--requirement|-c|--constraint)[ =]*(.+)")
-ONLY_IN_LOCKS = ("--require-hashes", "-e .", ".")  # the project itself is uploaded, and a lock lists what it needs
+PROJECT_ITSELF = ("-e .", ".")  # it is uploaded, so only its dependencies are installed
+EXPORT = "Pass a requirements file instead, such as the output of uv export or poetry export"
+REQUIRE_HASHES = "--require-hashes"
+BUILT_WHEELS = ".rainband-wheels"  # in the cache and in a bundle: the wheels of local packages, by their digest
 
 
 class Project(msgspec.Struct):
@@ -48,6 +52,7 @@ class Uv(msgspec.Struct, rename="kebab"):
     index_url: str = ""
     extra_index_url: list[str] = []
     find_links: list[str] = []
+    no_index: bool = False
     sources: dict[str, Any] = {}
 
     def index_lines(self) -> list[str]:
@@ -55,7 +60,8 @@ class Uv(msgspec.Struct, rename="kebab"):
         indexes += [Index(url, format="flat") for url in self.find_links]
         if self.index_url and not any(index.default for index in indexes):
             indexes.append(Index(self.index_url, default=True))
-        return [index.as_line() for index in indexes if not index.explicit]
+        lines = [index.as_line() for index in indexes if not index.explicit]
+        return ["--no-index", *lines] if self.no_index else lines
 
 
 class Poetry(msgspec.Struct):
@@ -75,16 +81,16 @@ class PyProject(msgspec.Struct):
 def read_requirements(file: Path) -> list[str]:
     """The lines of a requirements file, or the dependencies in a pyproject.toml. Raises UsageError."""
     if file.suffix.lower() == ".toml" or file.name in ("uv.lock", "poetry.lock"):
-        return _tidied(_dependencies_in(file), file)
+        return tidy_lines(_dependencies_in(file), file)
     return _lines_in(file, set())
 
 
 def _lines_in(file: Path, seen: set[Path]) -> list[str]:
     """With the lines of the files that it includes."""
     seen.add(file.resolve())
-    text = "\n".join([COMMENT.sub("", line).rstrip() for line in _text_of(file).splitlines()])
-    lines = _tidied(re.sub(r"\\(\n|$)", "", text).splitlines(), file)
-    is_locked = HASH.search(text) is not None
+    lines = tidy_lines(split_lines(read_text(file)), file)
+    is_locked = any(map(HASH.search, lines))
+    has_project = any((file.parent / name).is_file() for name in ("pyproject.toml", "setup.py"))
     found = []
     for line in lines:
         if (nested := NESTED.fullmatch(line)) and "://" not in line:
@@ -93,26 +99,37 @@ def _lines_in(file: Path, seen: set[Path]) -> list[str]:
                 found.append(f"-c {other}")
             elif other not in seen:
                 found += _lines_in(other, seen)
-        elif not (is_locked and line in ONLY_IN_LOCKS):
+        elif line not in PROJECT_ITSELF or (has_project and not is_locked):  # a lock lists what the project needs
             found.append(line)
     return found
 
 
-def _dependencies_in(file: Path) -> list[str]:
-    export = "Pass a requirements file instead, such as the output of uv export or poetry export"
+def split_lines(text: str) -> list[str]:
+    """Return the logical lines of a requirements file, without comments."""
+    text = "\n".join([COMMENT.sub("", line).rstrip() for line in text.splitlines()])
+    return [line.strip() for line in re.sub(r"\\(\n|$)", "", text).splitlines() if line.strip()]
+
+
+def read_pyproject(file: Path) -> PyProject:
+    """Raises UsageError if the file is missing or invalid."""
     try:
-        document = msgspec.toml.decode(_text_of(file), type=PyProject)
+        return msgspec.toml.decode(read_text(file), type=PyProject)
     except msgspec.DecodeError as error:
-        raise UsageError(f"cannot read the dependencies in {file}: {error}", export) from None
+        raise UsageError(f"cannot read the dependencies in {file}: {error}", EXPORT) from None
+
+
+def _dependencies_in(file: Path) -> list[str]:
+    document = read_pyproject(file)
     project, uv = document.project, document.tool.uv
     if project is None or "dependencies" in project.dynamic:
-        raise UsageError(f"{file} does not list its dependencies under [project]", export)
+        raise UsageError(f"{file} does not list its dependencies under [project]", EXPORT)
     if not project.dependencies and document.tool.poetry.dependencies.keys() - {"python"}:
-        raise UsageError(f"{file} lists its dependencies only under [tool.poetry]", export)
+        raise UsageError(f"{file} lists its dependencies only under [tool.poetry]", EXPORT)
     needed = set(map(package_in, project.dependencies)) - {"rainband"}
     # The default index may have somebody else's package of the same name.
     if elsewhere := needed.intersection(map(package_in, uv.sources)):
-        raise UsageError(f"{file} takes {min(elsewhere)} from [tool.uv.sources], which supervisors do not read", export)
+        what = f"{file} takes {min(elsewhere)} from [tool.uv.sources], which needs a current uv.lock"
+        raise UsageError(what, "Run: uv lock")
     return [*uv.index_lines(), *project.dependencies]
 
 
@@ -124,7 +141,8 @@ def package_in(line: str) -> str:
 def with_hashes(pins: Sequence[str], lines: Sequence[str]) -> list[str]:
     """Each pin with the hashes that `lines` give for its package. uv checks them when it installs the package."""
     hashes: dict[str, set[str]] = {}
-    for line in lines:
+    constraints = [line for file in map(constraints_in, lines) if file for line in split_lines(read_text(file))]
+    for line in [*lines, *constraints]:
         hashes.setdefault(package_in(line), set()).update(HASH.findall(line))
     return [" --hash=".join([pin, *sorted(hashes.get(package_in(pin), ()))]) for pin in pins]
 
@@ -139,17 +157,17 @@ def read_header(script: Path) -> list[str]:
         raise UsageError(f"the header '# /// script' of {script} is not TOML: {error}", fix) from None
     if not isinstance(listed, list):
         raise UsageError(f"the dependencies in the header of {script} are not a list", fix)
-    return _tidied([str(line) for line in listed], script)
+    return tidy_lines([str(line) for line in listed], script)
 
 
-def _text_of(file: Path) -> str:
+def read_text(file: Path) -> str:
     try:
         return decode_text(file.read_bytes())
     except (OSError, UnicodeError) as error:
         raise UsageError(f"cannot read the requirements {file}: {getattr(error, 'strerror', error)}") from None
 
 
-def _tidied(lines: Sequence[str], file: Path) -> list[str]:
+def tidy_lines(lines: Sequence[str], file: Path) -> list[str]:
     """Without comments, with absolute folders, and with the packages of rainband's extras in place of rainband."""
     found: list[str] = []
     for line in filter(None, [COMMENT.sub("", line).strip() for line in lines]):
@@ -170,10 +188,28 @@ def folder_in(line: str) -> Path | None:
     return Path(line.removeprefix(FOLDER)) if line.startswith(FOLDER) and "://" not in line else None
 
 
+def constraints_in(line: str) -> Path | None:
+    """Return the local constraints file that a line names."""
+    return Path(line.removeprefix("-c ")) if line.startswith("-c /") else None
+
+
+def cache_folder() -> Path:
+    """Return the folder in which the command line keeps environments and the wheels that it builds."""
+    return Path(os.environ.get("XDG_CACHE_HOME") or "~/.cache").expanduser().absolute() / "rainband"
+
+
+def list_built_wheels(lines: Sequence[str]) -> dict[str, Path]:
+    """Return the wheels of local packages that uploaded `lines` name, by their path in the upload."""
+    names = [line.removeprefix("./") for line in lines if line.startswith(f"./{BUILT_WHEELS}/")]
+    return {name: cache_folder() / name for name in names}
+
+
 def as_uploaded(lines: Sequence[str], project: Path | None) -> list[str]:
-    """Folders inside the project travel with it, so their paths become relative."""
+    """Folders inside the project travel with it, as do built wheels, so their paths become relative."""
 
     def moved(line: str) -> str:
+        if line.startswith("file://") and f"/{BUILT_WHEELS}/" in line:
+            return "./" + unquote(line[line.rindex(BUILT_WHEELS) :])
         folder = folder_in(line)
         if folder is None or project is None or not folder.is_relative_to(project):
             return line

@@ -15,15 +15,27 @@ import subprocess
 import sys
 import sysconfig
 import tempfile
+import zipfile
 from collections.abc import Iterator, Mapping, Sequence
 from importlib import import_module
 from pathlib import Path
 
 from rainband.config.settings import Config
 from rainband.errors import Refused
-from rainband.extras import missing_extra, requirements_of
+from rainband.extras import list_optional_requirements, missing_extra, requirements_of
 from rainband.host.directories import CODE, write_file
-from rainband.packaging.requirements import SOURCE, folder_in, with_hashes
+from rainband.packaging.requirements import (
+    BUILT_WHEELS,
+    HASH,
+    PROJECT_ITSELF,
+    REQUIRE_HASHES,
+    SOURCE,
+    cache_folder,
+    folder_in,
+    package_in,
+    with_hashes,
+)
+from rainband.supervisor.index_logins import refuse_tokens
 from rainband.topology.plan import Plan
 
 POINTER = "environment"  # in a home: the name of its environment
@@ -41,13 +53,73 @@ def find_uv() -> str | None:
 
 def resolve(lines: Sequence[str], directory: Path) -> list[str]:
     """Pin the version of each package, so that all hosts, and a later rollback, get the same. Raises Refused."""
-    with _limits() as limits:
-        pins = _uv(["pip", "compile", "-", "--no-header", "--no-annotate", *limits], lines, directory).splitlines()
+    refuse_tokens(lines)
+    pins = _compile(lines, directory)
     for pin in pins:
         if not PORTABLE.match(pin):
             fix = "Build a wheel for it, require it by name, and pass its folder with --wheels"
             raise Refused(f"the requirement {pin!r} exists only on this machine", fix)
-    return [*dict.fromkeys(filter(SOURCE.fullmatch, lines)), *with_hashes(pins, lines)] if pins else []
+    refuse_tokens(pins)
+    sources = list(dict.fromkeys(filter(SOURCE.fullmatch, lines)))
+    pins = with_hashes(pins, lines)
+    if REQUIRE_HASHES in lines:
+        _check_hashed(pins, lines, sources, directory)
+    return [*sources, *pins] if pins else []
+
+
+def _compile(lines: Sequence[str], directory: Path) -> list[str]:
+    arguments = ["pip", "compile", "-", "--no-header", "--no-annotate", *_choose_strategy(lines)]
+    if "--pre" in lines:
+        arguments.append("--prerelease=allow")
+    listed = [line for line in lines if line not in ("--pre", REQUIRE_HASHES)]
+    with _limits() as limits:
+        pins = _uv([*arguments, *limits], listed, directory).splitlines()
+    return [pin for pin in pins if pin not in PROJECT_ITSELF]
+
+
+def _choose_strategy(lines: Sequence[str]) -> list[str]:
+    """Let uv go on to the next index for a version that the first one lacks, if hashes rule out a substitute."""
+    named = [line for line in lines if line[:1].isalnum() and "://" not in line]
+    return ["--index-strategy=unsafe-first-match"] if named and all(map(HASH.search, named)) else []
+
+
+def _check_hashed(pins: Sequence[str], lines: Sequence[str], sources: Sequence[str], directory: Path) -> None:
+    """Raises Refused if a pin has no hash, unless one of rainband's extras needs it."""
+    unhashed = {package_in(pin) for pin in pins if not HASH.search(pin)}
+    of_extras = list_optional_requirements().intersection(lines)
+    if unhashed and of_extras:
+        unhashed -= set(map(package_in, _compile([*sources, *of_extras], directory)))
+    if unhashed:
+        raise Refused(
+            f"the requirements have {REQUIRE_HASHES}, but no hash for {', '.join(sorted(unhashed))}",
+            "Generate the file again with all dependencies, as in: uv pip compile --generate-hashes",
+        )
+
+
+def export_lock(project: Path, *, check: bool) -> str:
+    """Return what a uv project needs at run time, from its lock. With `check`, an outdated lock raises Refused."""
+    options = ["--no-default-groups", "--no-emit-project", "--no-header", "--no-annotate"]
+    return _uv(["export", "--locked" if check else "--frozen", *options], (), project)
+
+
+def build_wheel(package: Path) -> Path:
+    """Build the wheel of a local package, unless it is one, and return its path in the cache. Raises Refused.
+
+    The path depends only on the wheel's contents, because people change their own packages without a new version.
+    """
+    (cache := cache_folder() / BUILT_WHEELS).mkdir(mode=0o700, parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=cache) as scratch:
+        if package.suffix == ".whl" and package.is_file():
+            shutil.copy(package, scratch)
+        else:
+            _uv(["build", "--quiet", "--wheel", "--out-dir", scratch, str(package)], (), package.parent)
+        (wheel,) = Path(scratch).glob("*.whl")
+        digest = hashlib.sha256()
+        with zipfile.ZipFile(wheel) as archive:
+            for name in sorted(archive.namelist()):
+                digest.update(hashlib.sha256(name.encode()).digest() + hashlib.sha256(archive.read(name)).digest())
+        (folder := cache / digest.hexdigest()[:20]).mkdir(exist_ok=True)
+        return wheel.replace(folder / wheel.name)
 
 
 def build(lines: Sequence[str], project: Path, cache: Path) -> Path:
@@ -58,7 +130,8 @@ def build(lines: Sequence[str], project: Path, cache: Path) -> Path:
         with tempfile.TemporaryDirectory(dir=cache) as scratch, _limits() as limits:
             fresh = Path(scratch, "new")
             _uv(["venv", "--relocatable", "--no-project", str(fresh)], (), project)
-            _uv(["pip", "install", "-r", "-", *limits], lines, project, str(fresh / "bin" / "python"))
+            options = [*limits, *_choose_strategy(lines)]
+            _uv(["pip", "install", "-r", "-", *options], lines, project, str(fresh / "bin" / "python"))
             # --system-site-packages would miss a rainband that is in a virtual environment itself.
             ours = "".join([f"import site; site.addsitedir({path!r})\n" for path in _own_sites()])
             (packages_of(fresh) / "zz-rainband.pth").write_text(ours)

@@ -5,16 +5,20 @@ import json
 import os
 import subprocess
 import sys
+import threading
 import zipfile
+from functools import partial
+from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
 from kit.chaos import wait
 from rainband import Client
+from rainband.cli.requirements import list_requirements
 from rainband.errors import Refused, UsageError
 from rainband.packaging.requirements import read_header, read_requirements
 from rainband.supervisor.embedded import EmbeddedCluster
-from rainband.supervisor.environments import build, packages_of, resolve
+from rainband.supervisor.environments import build, find_uv, packages_of, resolve
 
 JOB = """# /// script
 # dependencies = ["rainband", "greeting==1"]
@@ -36,12 +40,14 @@ topology = builder.create_topology()
 """
 
 
-def make_wheel(folder, name, version):
+def make_wheel(folder, name, version, needs=(), extras=()):
     folder.mkdir(parents=True, exist_ok=True)
     with zipfile.ZipFile(folder / f"{name}-{version}-py3-none-any.whl", "w") as wheel:
         info = f"{name}-{version}.dist-info"
         wheel.writestr(f"{name}.py", f"TEXT = 'version {version}'")
-        wheel.writestr(f"{info}/METADATA", f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n")
+        metadata = ["Metadata-Version: 2.1", f"Name: {name}", f"Version: {version}"]
+        metadata += [f"Provides-Extra: {extra}" for extra in extras] + [f"Requires-Dist: {need}" for need in needs]
+        wheel.writestr(f"{info}/METADATA", "\n".join(metadata) + "\n")
         wheel.writestr(f"{info}/WHEEL", "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n")
         wheel.writestr(f"{info}/RECORD", "")
 
@@ -144,3 +150,142 @@ def test_supervisors_use_the_index_of_a_pyproject_that_is_not_uploaded(tmp_path,
     pinned = resolve(read_requirements(project / "pyproject.toml"), project)
     assert pinned == [f"--extra-index-url {url}", "greeting==1"]
     assert (packages_of(build(pinned, tmp_path, tmp_path / "cache")) / "greeting.py").exists()
+
+
+@pytest.fixture
+def offline(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    monkeypatch.setenv("UV_OFFLINE", "1")
+
+
+def write_project(folder, name, dependencies, more=""):
+    folder.mkdir(parents=True, exist_ok=True)
+    lines = ["[project]", f'name = "{name}"', 'version = "1"', 'requires-python = ">=3.11"']
+    (folder / "pyproject.toml").write_text("\n".join([*lines, f"dependencies = {json.dumps(dependencies)}", more]))
+
+
+def lock(folder):
+    subprocess.run([find_uv(), "lock", "--python", sys.executable], cwd=folder, check=True, capture_output=True)
+
+
+def pin(file, script="job.py"):
+    """Return the pins and the warnings for a requirements file."""
+    warnings = []
+    listed = list_requirements(str(file.with_name(script)), [str(file)], None, warnings, submitting=True)
+    return [line for line in resolve(listed.lines, listed.directory) if not line.startswith("-")], warnings
+
+
+LOCAL_INDEX = '[tool.uv]\nno-index = true\nfind-links = ["wheels"]\n'
+
+
+@pytest.mark.usefixtures("offline")
+def test_a_current_lock_decides_the_versions(tmp_path, capsys):
+    write_project(tmp_path, "shop", ["greeting"], LOCAL_INDEX + '[dependency-groups]\ndev = ["checker"]')
+    for name in "greeting", "checker":
+        make_wheel(tmp_path / "wheels", name, 1)
+    assert "has no uv.lock" in pin(tmp_path / "pyproject.toml")[1][0]
+    lock(tmp_path)
+    make_wheel(tmp_path / "wheels", "greeting", 2)
+    assert pin(tmp_path / "pyproject.toml") == pin(tmp_path / "uv.lock") == (["greeting==1"], [])
+    assert "using the versions in" in capsys.readouterr().err
+
+    write_project(tmp_path, "shop", ["greeting", "checker"], LOCAL_INDEX)
+    before = (tmp_path / "uv.lock").read_text()
+    pins, (warning,) = pin(tmp_path / "pyproject.toml")
+    assert pins == ["checker==1", "greeting==2"]
+    assert "uv.lock is out of date" in warning
+    pins, (warning,) = pin(tmp_path / "uv.lock")
+    assert pins == ["greeting==1"]
+    assert "may lack packages" in warning
+    assert (tmp_path / "uv.lock").read_text() == before
+
+
+@pytest.mark.usefixtures("offline")
+def test_a_lock_gives_the_packages_of_an_extra_but_not_rainbands_own(tmp_path):
+    wheels = tmp_path / "wheels"
+    make_wheel(wheels, "rainband", 1, ["engine", "client; extra == 'http'"], extras=["http"])
+    make_wheel(wheels, "client", 1, ["sockets"])
+    for name in "engine", "sockets":
+        make_wheel(wheels, name, 1)
+    write_project(tmp_path, "shop", ["rainband[http]"], LOCAL_INDEX)
+    lock(tmp_path)
+    assert pin(tmp_path / "pyproject.toml") == (["client==1", "sockets==1"], [])
+
+
+@pytest.fixture
+def served(tmp_path):
+    """The URL of `tmp_path`."""
+    with ThreadingHTTPServer(("127.0.0.1", 0), partial(SimpleHTTPRequestHandler, directory=tmp_path)) as server:
+        threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
+        yield f"http://127.0.0.1:{server.server_port}"
+        server.shutdown()
+
+
+def test_a_lock_reaches_an_explicit_index(tmp_path, served):
+    urls = {}
+    for index, versions in {"main": {"greeting": 1}, "gpu": {"model": 1, "greeting": 2}}.items():
+        urls[index] = f"{served}/{index}"
+        for name, version in versions.items():
+            make_wheel(folder := tmp_path / index / name, name, version)
+            (wheel,) = folder.iterdir()
+            digest = hashlib.sha256(wheel.read_bytes()).hexdigest()
+            (folder / "index.html").write_text(f'<a href="{wheel.name}#sha256={digest}">{wheel.name}</a>')
+    indexes = f'{{url = "{urls["main"]}", default = true}}, {{name = "gpu", url = "{urls["gpu"]}", explicit = true}}'
+    more = f'[tool.uv]\nindex = [{indexes}]\nsources.model.index = "gpu"'
+    write_project(project := tmp_path / "shop", "shop", ["greeting", "model"], more)
+    lock(project)
+    listed = list_requirements("job.py", [str(project / "uv.lock")], None, [], submitting=True)
+    packages = packages_of(build(resolve(listed.lines, project), tmp_path, tmp_path / "cache"))
+    assert (packages / "greeting.py").read_text() == "TEXT = 'version 1'"
+    assert (packages / "model.py").exists()
+
+
+@pytest.mark.usefixtures("offline")
+def test_members_of_a_workspace_reach_the_workers(tmp_path):
+    root, seen = tmp_path / "my shop", tmp_path / "seen"
+    make_wheel(root / "wheels", "words", 1)
+    (root / "pyproject.toml").write_text(LOCAL_INDEX + 'workspace.members = ["app", "greeting"]')
+    write_project(root / "app", "app", ["greeting"], "[tool.uv.sources]\ngreeting.workspace = true")
+    backend = '[build-system]\nrequires = ["uv_build"]\nbuild-backend = "uv_build"'
+    write_project(root / "greeting", "greeting", ["words"], backend)
+    (module := root / "greeting" / "src" / "greeting" / "__init__.py").parent.mkdir(parents=True)
+    module.write_text("from words import TEXT")
+    lock(root)
+    (root / "app" / "job.py").write_text(JOB.format(seen=str(seen)))
+    seen.touch()
+    with EmbeddedCluster(tmp_path / "cluster") as cluster:
+
+        def submit(*more):
+            argv = [sys.executable, "-P", "-m", "rainband", "submit", "app/job.py", "--nimbus", cluster.address, *more]
+            return subprocess.run(argv, cwd=root, capture_output=True, text=True)
+
+        done = submit("--requirements", "app/pyproject.toml")
+        assert done.returncode == 0, done.stderr
+        wait(lambda: seen.read_text() == "version 1")
+        module.write_text("TEXT = 'edited without a new version'")
+        done = submit("--requirements", "uv.lock", "--replace")
+        assert done.returncode == 0, done.stderr
+        wait(lambda: seen.read_text() == "edited without a new version")
+
+
+@pytest.mark.usefixtures("offline")
+def test_require_hashes_refuses_a_package_without_one(tmp_path):
+    make_wheel(tmp_path, "tool", 1, ["greeting"])
+    make_wheel(tmp_path, "httpx", 99, ["sockets"])
+    for name in "greeting", "sockets":
+        make_wheel(tmp_path, name, 1)
+    lines = ["--no-index", "-f .", "--require-hashes", "rainband[http]", f"tool==1 --hash=sha256:{'0' * 64}"]
+    (file := tmp_path / "requirements.txt").write_text("\n".join(lines))
+    with pytest.raises(Refused, match=r"no hash for greeting\b(?!,)"):
+        pin(file)
+    file.write_text("\n".join([*lines, f"greeting==1 --hash=sha256:{'0' * 64}"]))
+    assert [line.split()[0] for line in pin(file)[0]] == ["greeting==1", "httpx==99", "sockets==1", "tool==1"]
+
+
+@pytest.mark.usefixtures("offline")
+def test_pre_and_the_project_itself_in_a_requirements_file(tmp_path):
+    for version in "1", "2rc1":
+        make_wheel(tmp_path / "wheels", "greeting", version)
+    write_project(tmp_path, "shop", ["greeting"])
+    (file := tmp_path / "requirements.txt").write_text("--no-index\n-f wheels\n--pre\n-e .")
+    assert pin(file) == (["greeting==2rc1"], [])
