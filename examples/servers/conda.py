@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import shutil
 import subprocess
+from pathlib import Path
 
 from servers import Unavailable
 from servers.maven import SERVERS
 
 
-def conda_program(name: str, package: str, version: str) -> str:
+def conda_program(name: str, package: str, version: str, cache: Path = SERVERS) -> str:
     """The path of a program. One that is on the PATH is preferred. Raises Unavailable."""
-    prefix = SERVERS / f"{package}-{version}"
+    prefix = cache / f"{package}-{version}"
     if found := shutil.which(name) or shutil.which(name, path=prefix / "bin"):
         return found
     if shutil.which("micromamba") is None:

@@ -6,12 +6,13 @@ import contextlib
 import os
 import shutil
 import subprocess
+import tempfile
 from pathlib import Path
 
 from servers import Unavailable
 
 SERVERS = Path(os.environ.get("XDG_CACHE_HOME", "~/.cache")).expanduser() / "rainband-servers"
-PLUGIN = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies"
+PLUGIN = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1"
 POM = """<project xmlns="http://maven.apache.org/POM/4.0.0"><modelVersion>4.0.0</modelVersion>
 <groupId>rainband.examples</groupId><artifactId>server</artifactId><version>1</version><packaging>pom</packaging>
 <dependencies>{}</dependencies></project>
@@ -21,18 +22,39 @@ DEPENDENCY = "<dependency><groupId>{}</groupId><artifactId>{}</artifactId><versi
 
 def fetch_jars(cache: Path, *artifacts: str) -> str:
     """The class path of artifacts such as `group:name:version`, which are kept in `cache`. Raises Unavailable."""
-    for program in ("java", "mvn"):
-        if shutil.which(program) is None:
-            raise Unavailable(f"there is no {program}: install Java 17 and Maven")
+    _check_programs()
     jars = cache / "jars"
     if not jars.is_dir():
         cache.mkdir(parents=True, exist_ok=True)
         pom, fetched = cache / "pom.xml", cache / f"jars-{os.getpid()}"
         pom.write_text(POM.format("".join([DEPENDENCY.format(*each.split(":")) for each in artifacts])))
-        argv = ["mvn", "-q", "-B", "-f", str(pom), PLUGIN, f"-DoutputDirectory={fetched}", "-DincludeScope=runtime"]
-        done = subprocess.run(argv, capture_output=True, text=True, check=False)
-        if done.returncode:
-            raise Unavailable(f"mvn failed: {(done.stdout + done.stderr).strip()[-400:]}")
+        _run_maven(
+            "-f", str(pom), f"{PLUGIN}:copy-dependencies", f"-DoutputDirectory={fetched}", "-DincludeScope=runtime"
+        )
         with contextlib.suppress(OSError):  # another program was faster
             fetched.rename(jars)
     return f"{jars}/*"
+
+
+def fetch_zip(folder: Path, artifact: str) -> Path:
+    """Unpack an artifact such as `group:name:version` into `folder`, unless that exists. Raises Unavailable."""
+    if not folder.is_dir():
+        _check_programs()
+        folder.parent.mkdir(parents=True, exist_ok=True)
+        with tempfile.TemporaryDirectory() as temporary:
+            _run_maven(f"{PLUGIN}:copy", f"-Dartifact={artifact}:zip", f"-DoutputDirectory={temporary}")
+            shutil.unpack_archive(next(Path(temporary).glob("*.zip")), Path(temporary, "unpacked"))
+            shutil.move(Path(temporary, "unpacked"), folder)
+    return folder
+
+
+def _check_programs() -> None:
+    for program in ("java", "mvn"):
+        if shutil.which(program) is None:
+            raise Unavailable(f"there is no {program}: install Java 17 and Maven")
+
+
+def _run_maven(*arguments: str) -> None:
+    done = subprocess.run(["mvn", "-q", "-B", *arguments], capture_output=True, text=True, check=False)
+    if done.returncode:
+        raise Unavailable(f"mvn failed: {(done.stdout + done.stderr).strip()[-400:]}")

@@ -24,10 +24,12 @@ from rainband.sinks.printing import PrintSink
 from rainband.sinks.rabbit import RabbitSink
 from rainband.sinks.redis import RedisSink
 from rainband.sinks.refusals import encode_batch, find_refused
+from rainband.sinks.search import SearchSink
 from rainband.sinks.sql import SqlSink
+from rainband.sinks.table_sink import TableSink
 
 __all__ = [
     "CassandraSink", "ClickHouseSink", "DeltaSink", "FileSink", "HttpSink", "IcebergSink", "KafkaSink", "KinesisSink",
-    "MongoSink", "MqttSink", "PrintSink", "RabbitSink", "RedisSink", "SqlSink", "arrow_schema", "arrow_table",
-    "encode_batch", "find_refused",
+    "MongoSink", "MqttSink", "PrintSink", "RabbitSink", "RedisSink", "SearchSink", "SqlSink", "TableSink",
+    "arrow_schema", "arrow_table", "encode_batch", "find_refused",
 ]  # fmt: skip

@@ -66,15 +66,23 @@ def check_delete_if(who: str, key: Sequence[str], delete_if: Any) -> None:
 
 
 class TableSink(Sink):
-    """A sink whose rows can replace and delete earlier ones.
+    """The base class for sinks whose rows replace and delete earlier ones. It gives them the same options and rules.
 
-    A subclass calls `_set_table_options` in `__init__` and `_start_table` in `prepare`. In `write` it applies
-    `_deletions`, and calls `_report_lost_rows` if the store lacks the batch before this one.
+    The following members are for subclasses, and stable despite their underscore. A subclass defines the property
+    `_table_name`, and the methods `_table_has_rows()` and `_empty_table()`. It calls:
+
+    - `_set_table_options(class_name, key, delete_if, truncate_if, owns_table)` in `__init__`, which validates them.
+    - `_start_table(context)` at the end of `prepare`, which empties the table or warns about rows of an earlier run.
+    - `_deletions.after_truncation(tups)` in `write`, which returns whether to empty the table, and the tuples to write
+      after that. `_deletions.deletes(tup)` returns whether a tuple deletes its key.
+    - `_report_lost_rows(context)` if the store lacks `batch.previous`, as after a restore from a backup.
+
+    `write` must still make a repeated batch harmless.
     """
 
     blocking = True
 
-    _store: ClassVar[str]
+    _store: ClassVar[str] = "the store"
     """The name of the store in messages."""
     _option_attributes: ClassVar[tuple[str, str]] = "delete_if", "truncate_if"
     """Where these two options are kept. Stored pickles have them under different names, or lack them."""

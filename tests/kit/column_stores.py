@@ -91,7 +91,7 @@ def survive_all(server, folder, sinks, has_all):
         server.start()
 
     with LocalCluster(processes=True, supervisors=1, slots=4) as cluster:
-        send((1, 1.5, "set"))
+        send((99, 1.5, "set"))  # no later row replaces it, so each sink has to write it
         running = cluster.submit(topology(3))
         wait()
         for disturb in (

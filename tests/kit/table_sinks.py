@@ -32,6 +32,7 @@ class Behaviour(NamedTuple):
 DIFFERENCES = {
     "clickhouse": Behaviour(keeps_unset_values=False),  # it replaces whole rows
     "mongodb": Behaviour(takes_none_as_key=True),  # null is a value like any other there
+    "search": Behaviour(keeps_unset_values=False),  # it replaces whole documents
     "redis": Behaviour(notices_a_dropped_table=False),  # hashes also expire and are evicted
 }
 

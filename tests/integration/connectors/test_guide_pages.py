@@ -12,6 +12,7 @@ from servers.postgres import LogicalPostgres
 
 from kit.connectors import serving
 from kit.pages import GUIDE, needs_a_server
+from kit.search import MockSearch
 from kit.server_pages import follow, statement_of
 
 TESTED_WITH_THE_STORES = {"clickhouse"}
@@ -43,6 +44,11 @@ def test_redis(tmp_path):
 def test_mqtt(tmp_path):
     with running(Mosquitto) as server:
         follow("mqtt", tmp_path, "mqtt://localhost", server.url)
+
+
+def test_search(tmp_path):
+    with running(MockSearch) as server:
+        follow("search", tmp_path, "http://localhost:9200", server.url)
 
 
 def test_mongodb(tmp_path):

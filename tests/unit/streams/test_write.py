@@ -175,7 +175,7 @@ def test_a_name_depends_only_on_the_destination():
 
 
 def test_every_sink_of_rainband_says_where_it_writes():
-    classes = [getattr(sinks, name) for name in sinks.__all__]
+    classes = [getattr(sinks, name) for name in sinks.__all__ if name != "TableSink"]  # which is only a base class
     assert [
         kind for kind in classes if isinstance(kind, type) and issubclass(kind, Sink) and not hasattr(kind, "writes_to")
     ] == []

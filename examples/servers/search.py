@@ -1,0 +1,110 @@
+"""One node of OpenSearch or Elasticsearch, without logins. Both are fetched on their first use."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import time
+from pathlib import Path
+
+import httpx
+import psutil
+
+from servers import Unavailable, free_port
+from servers.conda import conda_program
+from servers.daemon import ServerProcess, program, wait_for_port
+from servers.maven import SERVERS, fetch_zip
+
+# They refuse to run as root, and the user nobody cannot reach root's home.
+USER = "nobody" if os.geteuid() == 0 else None
+CACHE = Path("/var/tmp/rainband-search") if USER else SERVERS
+OPENSEARCH_VERSION = "3.5.0"
+ELASTICSEARCH_VERSION = "8.19.0"
+REQUEST_BYTES_MAX = 6 << 20
+
+
+class SearchServer(ServerProcess):
+    """`prefix` starts the names of its environment variables. Snapshots may go to the folder `backups`."""
+
+    def __init__(self, name: str, prefix: str, home: Path, java: Path, *settings: str) -> None:
+        super().__init__(name)
+        self.name = name
+        self.port = free_port()
+        self.url = f"http://127.0.0.1:{self.port}"
+        self.backups = self.directory / "backups"
+        config = Path(shutil.copytree(home / "config", self.directory / "config"))
+        options = (config / "jvm.options").read_text().splitlines()
+        (config / "jvm.options").write_text("\n".join([line for line in options if ".log" not in line]))
+        (self.directory / "tmp").mkdir()
+        (home / "logs").mkdir(exist_ok=True)
+        if USER:
+            subprocess.run(["chown", "-R", USER, self.directory, home / "logs"], check=True)
+        settings += (
+            "discovery.type=single-node",
+            "network.host=127.0.0.1",
+            f"http.port={self.port}",
+            f"transport.port={free_port()}",
+            f"path.data={self.directory}/data",
+            f"path.logs={self.directory}/logs",
+            f"path.repo={self.backups}",
+            "cluster.routing.allocation.disk.threshold_enabled=false",
+            f"http.max_content_length={REQUEST_BYTES_MAX}b",
+        )
+        self.argv = ["bash", str(home / "bin" / name), *[f"-E{setting}" for setting in settings]]
+        self.environment = {
+            "PATH": os.environ["PATH"],
+            f"{prefix}_JAVA_HOME": str(java),
+            f"{prefix}_PATH_CONF": str(config),
+            f"{prefix}_TMPDIR": str(self.directory / "tmp"),
+            f"{prefix}_JAVA_OPTS": "-Xms384m -Xmx384m -XX:TieredStopAtLevel=1",
+        }
+
+    def start(self) -> None:
+        log = self.directory / "log"
+        with log.open("ab") as file:
+            self.process = subprocess.Popen(
+                self.argv,
+                cwd=self.directory,
+                env=self.environment,
+                user=USER,
+                stdin=subprocess.DEVNULL,
+                stdout=file,
+                stderr=file,
+            )
+        wait_for_port(self.port, self.process, log)
+        while httpx.get(f"{self.url}/_cluster/health?wait_for_status=yellow", timeout=90).status_code != 200:
+            time.sleep(0.2)
+
+    def kill(self) -> None:
+        """Elasticsearch's server is a child of its launcher."""
+        is_running = self.process is not None and self.process.poll() is None
+        children = psutil.Process(self.process.pid).children(recursive=True) if is_running else []
+        for child in children:
+            child.kill()
+        super().kill()
+        psutil.wait_procs(children, timeout=5)
+
+
+class OpenSearch(SearchServer):
+    """conda-forge's minimal distribution, with the k-NN plugin from Maven."""
+
+    def __init__(self) -> None:
+        prefix = Path(conda_program("opensearch", "opensearch", OPENSEARCH_VERSION, CACHE)).parents[1]
+        home = prefix / "libexec/opensearch"
+        if not home.is_dir():
+            raise Unavailable("the opensearch on the PATH is not conda-forge's")
+        fetch_zip(home / "plugins/opensearch-knn", f"org.opensearch.plugin:opensearch-knn:{OPENSEARCH_VERSION}.0")
+        super().__init__("opensearch", "OPENSEARCH", home, prefix / "lib/jvm")
+
+
+class Elasticsearch(SearchServer):
+    """The bare server from Maven, which has no module that downloads anything."""
+
+    def __init__(self) -> None:
+        name = f"elasticsearch-{ELASTICSEARCH_VERSION}"
+        artifact = f"org.elasticsearch.distribution.integ-test-zip:elasticsearch:{ELASTICSEARCH_VERSION}"
+        home = fetch_zip(CACHE / name, artifact) / name
+        java = Path(program("java", "default-jre-headless")).resolve().parents[1]
+        settings = "xpack.security.enabled=false", "telemetry.tracing.enabled=false", "telemetry.metrics.enabled=false"
+        super().__init__("elasticsearch", "ES", home, java, *settings)

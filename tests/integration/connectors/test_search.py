@@ -1,0 +1,111 @@
+"""`SearchSink` against a mock. tests/stores/test_search.py has the real servers."""
+
+from contextlib import closing
+
+import pytest
+
+from kit.column_stores import latest, task, write
+from kit.connectors import QUICK, piped, serving, until
+from kit.search import InSearch, MockSearch, SearchContract
+from kit.sinks import tuples
+from rainband import Batch, LocalCluster, TopologyBuilder, TopologyContext, UsageError
+from rainband.connections import search
+from rainband.sinks import SearchSink
+from rainband.sources import IterableSpout
+
+
+@pytest.fixture(scope="module")
+def server():
+    yield from serving(MockSearch)
+
+
+class TestContract(SearchContract):
+    pass
+
+
+@pytest.mark.parametrize(
+    ("index", "options", "message"),
+    [
+        ("Orders", {}, "lowercase"),
+        ("a,b", {}, "lowercase"),
+        ("rainband_batches", {}, "index is"),
+        ("logs-{at:%Y}", {"key": ["id"]}, "stay in its old index"),
+        ("logs-{at:%Y}", {"owns_table": True}, "several indexes"),
+        ("a-{id}", {"key": ["id"], "delete_if": {"op": "d"}, "truncate_if": {"op": "t"}}, "several indexes"),
+        ("a", {"mapping": "{"}, "not valid JSON"),
+        ("a", {"mapping": {"properties": {}}}, '"mappings"'),
+        ("a", {"tls": {"ca": "ca.pem"}}, "https://"),
+    ],
+)
+def test_wrong_options_are_refused(index, options, message):
+    with pytest.raises(UsageError, match=message):
+        SearchSink(index, url="http://127.0.0.1", **options)
+
+
+def test_a_row_cannot_choose_a_hidden_or_reserved_index(server):
+    with task(SearchSink("{to}", url=server.url)) as sink:
+        assert list(write(sink, "w-1", "to", [(".security",), ("rainband_batches",), ("_all",), ("ok",)])) == [0, 1, 2]
+
+
+def test_a_busy_server_gets_only_the_rejected_items_again(server, monkeypatch):
+    monkeypatch.setattr(search, "PAUSES_S", (0, 0))
+    store = InSearch(server)
+    with task(store.sink(key=["id"])) as sink:
+        server.busy_items = 4
+        assert write(sink, "w-1", "id", [(1,), (2,), (3,)]) == {}
+        server.busy_items = 3
+        with pytest.raises(ConnectionError, match="429"):
+            write(sink, "w-2", "id", [(4,)])
+    assert sorted(store.documents()) == ["1", "2", "3"]
+
+
+def test_a_page_from_a_proxy_is_an_outage(server, monkeypatch):
+    monkeypatch.setattr(server, "respond", lambda *request: (200, "<html>Please log in</html>"))
+    for key in [], ["id"]:
+        with task(InSearch(server).sink(key=key)) as sink, pytest.raises(ConnectionError, match="not valid"):
+            write(sink, "w-1", "id", [(1,)])
+
+
+@pytest.mark.parametrize("login", ["password", "api key", "bearer token"])
+def test_a_rotated_secret_is_read_after_a_failed_login_over_tls(login):
+    with closing(MockSearch(has_tls=True)) as server:
+        server.start()
+        secrets = {}
+
+        def rotate(word):
+            if login == "password":
+                server.require_login("ann", f"{word}@")
+                return server.url.replace("://", f"://ann:{word}%40@")
+            server.authorization = f"ApiKey {word}" if login == "api key" else f"Bearer {word}"
+            return word if login == "api key" else f"Bearer {word}"
+
+        url = "" if login == "password" else server.url
+        sink = SearchSink("orders", url=url, secret="search", key=["id"], tls={"ca": server.cert})
+        plan = piped("shop", IterableSpout([], outputs=["id"]), sink).plan
+        secrets["search"] = rotate("s3cret")
+        context = TopologyContext(plan, plan.tasks["sink"].start)
+        context.secret = secrets.get
+        sink.prepare(context)
+        sink.write(tuples("id", [(1,)]), Batch("w-1"))
+        rotated = rotate("n3w")
+        with pytest.raises(ConnectionError, match="401") as caught:
+            sink.write(tuples("id", [(2,)]), Batch("w-2"))
+        assert "s3cr" not in str(caught.value)
+        secrets["search"] = rotated
+        sink.write(tuples("id", [(2,)]), Batch("w-2"))
+        sink.cleanup()
+        assert list(server.indexes["orders"].documents) == ["1", "2"]
+        with task(SearchSink("a", url=server.url)) as untrusting, pytest.raises(ConnectionError, match="CERTIFICATE"):
+            write(untrusting, "w-1", "id", [(1,)])
+
+
+def test_an_index_equals_its_changes_at_least_once(server):
+    store = InSearch(server)
+    changes = [(at % 7, -at, "set" if at % 5 else "delete") for at in range(200)]
+    builder = TopologyBuilder("changes", config={**QUICK, "topology.sink.delivery": "at-least-once"})
+    builder.set_spout("rows", IterableSpout(changes, outputs=["id", "n", "op"]))
+    builder.set_bolt("sink", store.sink(key=["id"], delete_if={"op": "delete"}), 2).fields_grouping("rows", ["id"])
+    with LocalCluster() as cluster:
+        running = cluster.submit(builder.create_topology())
+        until(lambda: sorted(store.rows("id n")) == latest(changes), running.errors)
+        assert not running.errors()
