@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import sys
 from decimal import MAX_EMAX, MIN_EMIN, Context, Decimal, Inexact, InvalidOperation, getcontext
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from rainband.bad_values import bad_value, raise_if_bad_value
 
@@ -115,3 +115,9 @@ def _as_decimal(value: Any) -> Decimal | None:
     if isinstance(value, float):
         return Decimal(repr(float(value))) if value == value else None
     return Decimal(value) if isinstance(value, int) else None
+
+
+class Addend(NamedTuple):
+    """Replaces the element of a row that was in flight as a number, if a deploy makes its sum expect elements."""
+
+    number: Any

@@ -100,6 +100,9 @@ class Parts:
         """The form in which any other value travels."""
         if self.is_custom:
             return Single(value, element)
+        self.note_odd(key)
+        return Single((value, 1) if self.aggregate.name == "mean" else value, element)
+
+    def note_odd(self, key: object) -> None:
         self.odd.add(key)
         self.is_on = len(self.odd) < ODD_KEYS_MAX
-        return Single((value, 1) if self.aggregate.name == "mean" else value, element)

@@ -28,6 +28,7 @@ class Outlet:
     """Emits elements on a stream, whole or as these `fields`. `convert` makes of a value one that can be sent.
 
     With an `aggregate`, an element that can be combined for it travels as its partial result, on a stream of its own.
+    With `each_row`, only plain numbers do so, and they are not combined.
     With `splits_key`, each part of a key is a field. `notice` is reported once if an element with columns of its own is
     emitted whole.
     """
@@ -38,6 +39,7 @@ class Outlet:
     aggregate: Any = None
     splits_key: bool = False
     notice: str = ""
+    each_row: bool = False
 
 
 @dataclass

@@ -224,6 +224,17 @@ def test_combining_changes_nothing_that_a_user_can_see(seed, monkeypatch):
         assert {call for call in succeeded_once if calls[call] != 1} == set()
 
 
+@pytest.mark.parametrize("seed", range(300 if LONG else 9))
+def test_a_running_total_that_gets_only_numbers_emits_every_update_in_order(seed, monkeypatch):
+    job = Job(len(AGGREGATES) * seed + [0, 1, 7][seed % 3])  # a count, and the sums of a field
+    job.reader, job.tasks = "append", 1
+    expected = job.outcome(seed, updates="all")
+    monkeypatch.setattr("rainband.local.engine.RecordingInstruments", lambda *_: None)
+    assert any(source.each_row for source in job.topology().plan.components["total"].inputs)
+    troubles = Random(seed).sample(["kill", "kill", {}, {"updates": "all"}], BURSTS)
+    assert job.outcome(seed, troubles)[:2] == expected[:2]
+
+
 @pytest.mark.parametrize("config", [{}, {"topology.state.memory.mb": 16}])
 def test_late_elements_stay_whole_when_a_deploy_turns_combining_on(config):
     job = Job(40)

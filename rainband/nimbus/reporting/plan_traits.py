@@ -27,7 +27,7 @@ def terms_of(plan: Plan) -> Terms:
             is_sink=component.sink_key is not None,
             is_step=component.type_name.startswith("rainband.streams."),
             waits=component.waits,
-            combines=any(source.combines for source in component.inputs),
+            combines=any(source.skips_updates for source in component.inputs),
             divides=is_spread(component) and component.executors < tasks_allowed(plan, component),
             most_tasks=tasks_allowed(plan, component),
             batch_s=cast(float, (config | component.config)[BATCH_TIMEOUT]) / 1000,

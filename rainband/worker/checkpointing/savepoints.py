@@ -43,6 +43,7 @@ from rainband.state.keys import TIMER_PARTS, key_of_row, lacks_pair_keys, with_p
 from rainband.state.pickles import ClassChanged
 from rainband.state.rows import Saved
 from rainband.state.values import copied
+from rainband.sums import Addend
 from rainband.topology.plan import Plan
 from rainband.topology.whole_rows import refitted
 from rainband.watermarks.progress import BEGINNING, END, SavedWatermark
@@ -317,6 +318,8 @@ class Redistribution:
                 row = tuple([padded[at] for at in positions])
                 if is_sink:
                     row = refitted(values, self.old.fields_of(number), row, self.new.fields_of(stream))
+                elif number in self.old.partial_streams and stream not in self.new.partial_streams:
+                    row = (row[0], Addend(row[1]), *row[2:])
                 found.append((stream, tasks[index % len(tasks)], row))
             elif (self.old.stream_names[number][0], "") not in self.mapping.dropped:
                 self.stranded[before] += 1
@@ -357,12 +360,19 @@ class Redistribution:
     def _new_partials(self, before: str, number: int) -> NewInput | None:
         """The stream for partial results that waited in a bolt. Any of its inputs will do, as they have only a key."""
         width = len(self.old.fields_of(number))
-        for new, source in self.new.partial_streams_of(self.mapping.component(before)).items():
-            if len(self.new.fields_of(new)) == width:
-                time_at = width if self.old.stream_names[number][0] in self.old.timed else NO_TIME
-                positions = [*range(width), *[time_at] * (source.component in self.new.timed)]
-                return new, self.new.tasks[source.component], positions
-        return None
+        bolt = self.new.components[self.mapping.component(before)]
+        partial_streams = self.new.partial_streams_of(bolt.id)
+        fitting = [new for new in partial_streams if len(self.new.fields_of(new)) == width]
+        is_same_total = bolt.layout == self.old.components[before].layout and bolt.has_records
+        if not fitting and is_same_total and self.old.partial_streams[number][1].each_row:
+            # The running count or sum now gets its rows as (key, element), and takes an `Addend` as the element.
+            fitting = [self.new.stream_names.index((bolt.inputs[0].component, bolt.inputs[0].stream))]
+        if not fitting:
+            return None
+        sender = self.new.stream_names[fitting[0]][0]
+        time_at = width if self.old.stream_names[number][0] in self.old.timed else NO_TIME
+        positions = [*range(len(self.new.fields_of(fitting[0]))), *[time_at] * (sender in self.new.timed)]
+        return fitting[0], self.new.tasks[sender], positions
 
 
 def positions_of(old: tuple[str, ...], new: tuple[str, ...]) -> list[int]:

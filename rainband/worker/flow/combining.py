@@ -6,6 +6,9 @@
 A row that cannot be combined travels as itself, behind the earlier rows of its key. So its bolt retries it, and makes
 it a dead letter of its own.
 
+With `each_row`, nothing is held: each number is sent at once, as the partial result of one row. No update is skipped,
+and both bolts still take their shortcuts (`bolts/adding.py` and `bolts/merging.py`).
+
 This happens behind the choice of the target, because every kind of sender ends there, and only with emits that count.
 Partial results are sent before the barrier of a checkpoint, so they need no place in the state. They travel under a
 stream number that has no name of its own, so a plan keeps its components and streams when a bolt begins to combine.
@@ -111,13 +114,15 @@ class CombiningTarget(Target):
         partials: Source | None,
         positions: tuple[int, ...],
         pickle_types: frozenset[str],
+        each_row: bool = False,
     ) -> None:
         Target.__init__(self, real.task, 0, real.run_queue)
         siblings.append(self)
         self.real = real
         self.siblings = siblings
         self.held = held
-        self.kind: i64 = NOTHING if partials is None else KINDS[combiner.kind]
+        self.kind: i64 = NOTHING if partials is None or each_row else KINDS[combiner.kind]
+        self.each_row = each_row
         self.start: Any = combiner.start
         self.add: Any = combiner.add
         self.span: Any = combiner.span
@@ -172,6 +177,9 @@ class CombiningTarget(Target):
 
     def add_number(self, key: object, number: Any, time: float, anchor: Tree | None) -> None:
         """The same for the row (key, number), whose sender knows that the number can be added to the earlier ones."""
+        if self.each_row:
+            self.send_number(key, number, time, anchor)
+            return
         is_usual = anchor is self.last_tree and self.watch is None and self.record is None
         partial = self.by_key.get(key) if is_usual and self.span_start <= time < self.span_end else None
         if partial is None or (self.kind != SUM and self.kind != MEAN):
@@ -183,6 +191,14 @@ class CombiningTarget(Target):
             partial.time = time
         self.last_key = key
         self.held.rows += 1
+
+    def send_number(self, key: object, number: object, time: float, anchor: Tree | None) -> None:
+        """Send the number of one row as a partial result."""
+        partial: tuple[object, ...] = (key, number, 1, time) if self.partials.timed else (key, number, 1)
+        self.real.deliver(partial, self.partials, anchor, True)
+        if self.watch is not None or self.record is not None:
+            row: tuple[object, ...] = (key, number, time) if self.rows.timed else (key, number)
+            self.show([make_tuple(row, self.rows, None)])
 
     def turn_to(self, time: float) -> bool:
         """Go on with the partial results of the period that has this time. Returns False if there is none."""
@@ -279,9 +295,13 @@ class CombiningTarget(Target):
                 assert isinstance(key, tuple)
                 row = (*key, value, rows)
             self.real.deliver((*row, partial.time) if timed else row, self.partials, anchor, True)
+        if seen:
+            self.show(seen)
+
+    def show(self, tups: list[Tuple]) -> None:
         for observer in (self.watch, self.record):
-            if observer is not None and seen:
-                observer(seen)
+            if observer is not None:
+                observer(tups)
 
     def can_send(self, value: object) -> bool:
         return surely_sendable(value) or check_value(value, self.pickle_types) is None

@@ -88,7 +88,7 @@ def test_updates_are_skipped_for_sinks_that_keep_the_last(read):
 )
 def test_nothing_is_combined_where_an_update_could_be_missed(read):
     read(totals := sales([1]).sum("cents"))
-    assert not any(each.combines for each in totals.builder.create_topology().plan.components["sum"].inputs)
+    assert not any(each.skips_updates for each in totals.builder.create_topology().plan.components["sum"].inputs)
 
 
 def test_the_option_decides():
