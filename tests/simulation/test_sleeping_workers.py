@@ -5,9 +5,10 @@ S2 the number of reads is bounded, whatever the rate
 S3 a worker without work makes only a few passes a second
 S4 sleeping loses no row, and delays no commit, retry or window
 S5 a watermark that nothing waits for is updated only a few times a second, but does not stay behind
+S6 acks that nothing waits for share a few frames a second, but all arrive
 
 Rows also arrive in the middle of a read, and while the reader says what it waits for. With RAINBAND_LONG there are 200
-runs instead of 12.
+runs instead of 18.
 """
 
 import os
@@ -40,6 +41,8 @@ def sleeping_workers(monkeypatch):
 
 class Log(Source):
     """Its readers wake the spout by a `call`, by a `descriptor`, or `never`."""
+
+    reads_on_loop = False
 
     def __init__(self, how, blocking=False):
         self.how, self.blocking = how, blocking
@@ -78,6 +81,10 @@ class LogReader(Reader):
     def wakeup(self):
         self.race()
         return Wakeup(readable=self.pipe[0]) if self.source.how == "descriptor" else Wakeup()
+
+    def _avoid_waiting(self):
+        """A blocking source reads on the loop and on its thread in turns, as PostgresChanges does."""
+        return self.source.reads_on_loop and WORLD.random.random() < 0.7
 
     def race(self):
         if WORLD.random.random() < WORLD.races:
@@ -187,9 +194,11 @@ def start():
         os.close(descriptor)
 
 
-@pytest.mark.parametrize("seed", range(200 if LONG else 12))
+@pytest.mark.parametrize("seed", range(200 if LONG else 18))
 def test_no_wake_up_is_lost(start, seed):
     source, has_state = Log(["call", "descriptor"][seed % 2], blocking=seed % 3 == 0), seed % 4 < 2
+    if seed % 18 >= 12:
+        source.blocking = source.reads_on_loop = True
     running, sleepers = start(source, Keep() if has_state else Note(), seed, 1 + seed % 5 // 3, 1 + seed % 7 // 3)
     random = WORLD.random
     for _ in range(4):
@@ -342,3 +351,23 @@ def test_a_window_closes_with_the_first_rows_behind_its_end(start, workers, is_a
         sleepers.run(end - lead_s - WORLD.clock.now())
         trickle_until(sleepers, end + 0.1)
         assert end <= WORLD.noted[-1][1] <= end + 0.02 + PROMPT_S, "S4"
+
+
+@pytest.mark.parametrize(
+    ("bolt", "config", "acks_wait"),
+    [(Keep, {}, True), (Keep, {"topology.max.spout.pending": 2}, False), (Count, {}, False), (Note, {}, False)],
+    ids=["state", "a pending limit", "a window", "no state"],
+)
+def test_acks_wait_only_if_nothing_waits_for_them(start, bolt, config, acks_wait):
+    _, sleepers = start(Log("call"), bolt(), workers=2, partitions=2, config=config)
+    read_without_pace(sleepers)
+    workers = sleepers.engine.running_workers()
+    unacked_rounds = 0
+    for _ in range(40):
+        for name in WORLD.rows:
+            add_row(name)
+        sleepers.run(0.031)
+        unacked_rounds += any(worker.tracker.pending_count for worker in workers)
+    assert (unacked_rounds > 10) if acks_wait else (unacked_rounds == 0), "S6"
+    sleepers.run(0.06)
+    assert not any(worker.tracker.pending_count for worker in workers), "S6"

@@ -72,6 +72,14 @@ class Flusher:
                 if outbox.batches:
                     outbox.mark()
 
+    def has_only_acks(self) -> bool:
+        """Whether something is waiting to be sent, but no tuple, failure or credit."""
+        run_queue = self.run_queue
+        if not run_queue.outboxes or run_queue.overflowing or run_queue.grants:
+            return False
+        self.tracker.process_trees()  # as `flush` would
+        return not any(outbox.batches or outbox.grants or outbox.fails for outbox in run_queue.outboxes)
+
     def send_barrier(self, barrier: bytes) -> set[str]:
         """Send a checkpoint's barrier to all other workers, and return their addresses."""
         # Everything emitted so far must be in front of the barrier, including tuples that wait for credit or a fuller
