@@ -42,10 +42,10 @@ class Bounds:
         assert worker is not None
         for task, spout in worker.tracker.spouts.items():
             pending = spout.emitter.pending
-            if len(pending) > world.options.pending:
+            if len(pending) > world.options.pending_max:
                 rows = sum(not isinstance(tree.message_id, DeadLetterId) for tree in pending.trees())
-                if rows > world.options.pending:
-                    world.wrong("D7", f"task {task} has {rows} rows pending of {world.options.pending}")
+                if rows > world.options.pending_max:
+                    world.wrong("D7", f"task {task} has {rows} rows pending of {world.options.pending_max}")
         self._look_at_books(worker)
         if worker.inbound.received == process.received:
             return
@@ -59,7 +59,7 @@ class Bounds:
 
     def _look_at_books(self, worker: Worker) -> None:
         """D7: rows that wait for a replay are pending, too."""
-        most = self.world.options.pending
+        most = self.world.options.pending_max
         for made in worker.wiring.local_spouts.values():
             if made.reliable is None or not made.reliable.unfinished.retries:
                 continue

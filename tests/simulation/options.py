@@ -22,7 +22,8 @@ TOGETHER = (
 )  # fmt: skip
 
 
-EDITION = 9
+EDITION = 10
+DEFAULT_PENDING = 65_536
 NAMING_BOLTS = 2  # what Load adds to some topologies
 LATER = ("stop_host", "jump_clock", "disk_error")
 
@@ -102,6 +103,12 @@ class Options:
 
     def as_dict(self) -> dict[str, object]:
         return asdict(self)
+
+    @property
+    def pending_max(self) -> int:
+        """Most sleeping topologies with state set no limit, so that their workers may hold acks back."""
+        is_unset = self.edition >= 10 and self.stateful and self.sleeps and self.pending > 1
+        return DEFAULT_PENDING if is_unset else self.pending
 
     @property
     def credit_bytes(self) -> int:

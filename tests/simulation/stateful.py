@@ -33,7 +33,7 @@ from rainband.topology.context import TopologyContext
 from rainband.topology.graph import Topology
 from rainband.topology.state import State
 from rainband.topology.tuples import Tuple
-from simulation.options import Options
+from simulation.options import DEFAULT_PENDING, Options
 from simulation.oracle import Oracle
 from simulation.topologies import KEYS, SPOUT_ROWS, Load, Trouble
 
@@ -163,6 +163,8 @@ class StatefulLoad(Load):
             "topology.spout.wait.ms": options.wait_ms,
             "topology.checkpoint.interval.secs": rng.choice((0.1, 0.3, 1.0)),
         }
+        if options.pending_max == DEFAULT_PENDING:
+            del config["topology.max.spout.pending"]
         # Simulated hosts read each other's files. Half of the topologies do not know that, and wait for their hosts.
         if options.paced:
             del config["topology.checkpoint.interval.secs"]
