@@ -2,11 +2,12 @@
 
 import asyncio
 import os
+from functools import partial
 from random import Random
 
 import pytest
 
-from rainband import Batch
+from rainband import Batch, FailTuple
 from rainband.worker.bolts import sinks
 from simulation.at_least_once import EarlyLoad
 from simulation.dense import DenseCluster
@@ -46,26 +47,48 @@ class SlowStore(Store):
             raise Trouble("the reply is lost")
 
 
-def run_with_kills(seed, early):
+class RejectingStore(SlowStore):
+    """It rejects all rows for several tries in succession, if the batch is large enough to count as an outage."""
+
+    rejections_left = 0
+
+    async def write(self, tups, batch):
+        if not self.rejections_left and self.random.random() < 0.3:
+            self.rejections_left = self.random.choice((2, 3, 4))
+        name = Batch(batch)
+        if self.rejections_left and len(tups) >= 10 and name.number > self.oracle.begun.get(name.writer, 0):
+            self.rejections_left -= 1
+            raise FailTuple("unknown field", tups=tups)
+        await super().write(tups, batch)
+
+
+def run_with_kills(seed, early, rejects):
     """Kills come at a merge, or a few passes later. Returns the violations, and the number of these kills."""
     kills = []
-    merge = sinks.merge_into_last
 
     def kill():
         if len(cluster.workers) == len(cluster.assignment.slots()) and len(kills) < KILLS_MAX:
             kills.append(cluster.random.choice(list(cluster.workers)))
             cluster.kill(kills[-1])
 
-    def merge_and_kill(*arguments):
-        merged = merge(*arguments)
-        if merged is not None and cluster.random.random() < 0.3:
-            cluster.later(cluster.random.choice((0, 0.5, 1, 2, 5)), kill)
-        return merged
+    def with_kills(merge):
+        def merge_and_kill(*arguments):
+            merged = merge(*arguments)
+            if (rejects or merged is not None) and cluster.random.random() < 0.3:
+                cluster.later(cluster.random.choice((0, 0.5, 1, 2, 5)), kill)
+            return merged
+
+        return merge_and_kill
 
     with pytest.MonkeyPatch.context() as patch:
         commits = {"is_atomic": seed % 2 == 0, "rows_max": 25 if seed % 4 == 0 else None}
-        patch.setattr(EarlyLoad if early else StatefulLoad, "sink", lambda load: SlowStore(**commits))
-        patch.setattr(sinks, "merge_into_last", merge_and_kill)
+        store = partial(RejectingStore, False, None) if rejects else partial(SlowStore, **commits)
+        patch.setattr(EarlyLoad if early else StatefulLoad, "sink", lambda load: store())
+        if rejects:
+            for name in ("merge_batches", "split_first"):
+                patch.setattr(sinks.SinkProcessor, name, with_kills(getattr(sinks.SinkProcessor, name)))
+        else:
+            patch.setattr(sinks, "merge_into_last", with_kills(sinks.merge_into_last))
         cluster = DenseCluster(seed, early=early)
         cluster.oracle.begun = {}
         cluster.play()
@@ -76,7 +99,8 @@ def run_with_kills(seed, early):
 
 
 @pytest.mark.parametrize("early", [False, True], ids=["exactly once", "at least once"])
-def test_kills_during_merges_lose_and_repeat_nothing(early):
-    outcomes = {seed: run_with_kills(seed, early) for seed in SEEDS}
+@pytest.mark.parametrize("rejects", [False, True], ids=["slow", "rejecting"])
+def test_kills_during_merges_lose_and_repeat_nothing(early, rejects):
+    outcomes = {seed: run_with_kills(seed, early, rejects) for seed in SEEDS}
     assert {seed: violations for seed, (violations, _) in outcomes.items() if violations} == {}
     assert sum(kills for _, kills in outcomes.values()) > len(SEEDS)

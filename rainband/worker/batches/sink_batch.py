@@ -2,18 +2,16 @@
 
     write(5) is slow     | checkpoint 6: [5] [6] | checkpoint 7: [5] [6+7, named 7] | write(7), once 7 is complete
 
-Only a snapshot merges, and only its own new rows with the batch before them. So a name never stands for two sets of
-rows, and a restart finds either the older batch, which nobody has attempted, or the merged one.
+Only a snapshot merges, and only batches that nobody has attempted. So a name never stands for two sets of written
+rows, and a restart finds either the older batches or the merged one.
 
 The merged batch waits for its checkpoint even at least once. Otherwise a crash could restore batch 6 after a sink has
 stored a part of batch 7 with its number, and the sink would skip the rest of 6.
 
-A sink that writes row by row repeats a whole batch after each failure, so a large one might never succeed. It merges
-nothing while its write fails, and a batch grows only until two writes have returned, however long the queue before it.
-The queue still shrinks, because two batches leave it for each one that joins.
-
-Once a retry has succeeded, it was only a slow write, so the batches that were made during it are merged afterwards.
-Otherwise a slow sink that fails now and then would fall ever further behind.
+A sink that writes row by row repeats a whole batch after each failure, so a large one might never succeed. Unless a
+sink's commits are atomic, a batch therefore spans at most twice the duration of the last successful write. A slow sink
+then catches up at twice the speed of its input. If no write had succeeded before an outage, its batches are merged
+after the first one.
 
 A sink with a limit of rows per request only fills the last request of a batch, and the other new rows begin the next
 batch. The filled batch keeps its name, which is safe because it was not attempted, and waits for the new checkpoint.
@@ -29,7 +27,7 @@ from rainband.checkpoints.files import SINK, encode_record
 from rainband.topology.tuples import Tuple
 from rainband.worker.batches.gathering import Gathering, weight_of
 
-GROWTH_WRITES: Final = 2
+SPAN_WRITES: Final = 2
 
 
 class SinkBatch:
@@ -44,9 +42,9 @@ class SinkBatch:
         self.record = b""  # in a checkpoint. Encoded once, because a slow sink has the same batch in many checkpoints
         self.whole: Gathering | None = None  # if `tups` lacks the rows that newer ones have replaced
         self.is_saved = True  # False while no snapshot has it, which is usual for an at-least-once sink
+        self.may_be_written = False  # after a restore, or a write with an unknown outcome
         self.read_times: dict[float, int] = {}  # see Gathering. Empty after a restore
         self.extensible: Gathering | None = None  # never after a restore, because it may have been written before
-        self.writes_waited = 0  # how many writes have returned since its first rows were saved
 
     @property
     def count(self) -> int:
@@ -74,20 +72,25 @@ class MergePolicy(NamedTuple):
     is_atomic: bool
     rows_max: int | None  # in one request
 
-    def room_in_last(self, batches: deque[SinkBatch], is_failing: bool) -> int:
-        """How many more rows the last batch may take."""
-        if len(batches) < 2 or (is_failing and not self.is_atomic):
+    def room_in_last(self, batches: deque[SinkBatch], write_s: float, now: float) -> int:
+        """How many more rows the last batch may take at the time `now`, if a write takes `write_s`."""
+        if len(batches) < 2 or (not self.is_atomic and now - batches[-1].made_at >= SPAN_WRITES * write_s):
             return 0
         return sys.maxsize if self.rows_max is None else -batches[-1].count % self.rows_max
 
-    def write_returned(self, batches: deque[SinkBatch]) -> None:
-        """End the growth of the batches that have waited long enough. A write that has failed counts too."""
-        for batch in reversed(batches):
-            if self.is_atomic or batch.extensible is None:
-                return
-            batch.writes_waited += 1
-            if batch.writes_waited == GROWTH_WRITES:
-                batch.extensible = None
+    def regroup(self, batches: deque[SinkBatch], write_s: float, checkpoint: int, weight_max: int) -> deque[SinkBatch]:
+        """Merge the waiting batches as if `write_s` had been known when they were made."""
+        regrouped: deque[SinkBatch] = deque()
+        for batch in batches:
+            rows = batch.extensible
+            if rows is not None and rows.count <= self.room_in_last(regrouped, write_s, batch.made_at):
+                if (merged := merge_into_last(regrouped, rows, weight_max)) is not None:
+                    batch = batch_of(merged, checkpoint, batch.name, regrouped.pop().made_at)
+                    batch.extensible = merged
+            if regrouped:
+                regrouped[-1].extensible = None
+            regrouped.append(batch)
+        return regrouped
 
 
 def merge_into_last(batches: deque[SinkBatch], gathered: Gathering, weight_max: int) -> Gathering | None:

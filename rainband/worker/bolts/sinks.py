@@ -84,6 +84,9 @@ class SinkProcessor(Processor):
         self.failures = 0
         self.again_at = 0.0
         self.began_at = 0.0
+        self.write_s = 0.0  # the duration of the last write that succeeded
+        self.must_regroup = not self.merge_policy.is_atomic  # until the snapshot after the first successful write
+        self.parts_of_first: list[SinkBatch] = []  # see `merge_batches`
         self.longest_call_s: float | None = None
         self.last_error = ""
         self.outage_kind = ""
@@ -110,6 +113,8 @@ class SinkProcessor(Processor):
         """Once it is half full, so that one half is written while the other fills."""
         if self.early is not None and self.early.needs_checkpoint(self.last_snapshot):
             return True
+        if self.parts_of_first and self.batches[0].number > self.last_snapshot:
+            return True
         return 2 * self.gathered.weight >= UNWRITTEN_MAX
 
     def restore(self, part: str, rows: list[Any], restoring: Restoring) -> None:
@@ -118,6 +123,7 @@ class SinkProcessor(Processor):
         for number, name, inputs in rows:
             if inputs:
                 self.batches.append(SinkBatch(number, name, restoring.tuples(inputs), restoring.now))
+                self.batches[-1].may_be_written = True
             else:
                 self.last_written = name
         self.count_batches()
@@ -180,6 +186,9 @@ class SinkProcessor(Processor):
         is_early = self.early is not None and self.early.is_allowed(snapshot.now)
         if self.early is not None:
             self.early.snapshot_taken(number, snapshot.now)
+        if self.must_regroup and self.written:
+            self.must_regroup = False
+            self.batches = self.merge_policy.regroup(self.batches, self.write_s, number, UNWRITTEN_MAX // 2)
         if self.gathered.count:
             self.save_gathered(snapshot, is_early)
         if self.last_written:
@@ -191,29 +200,28 @@ class SinkProcessor(Processor):
             snapshot.records.append(batch.record)
 
     def save_gathered(self, snapshot: Snapshot, is_early: bool) -> None:
-        """Make a batch of the gathered tuples, and of the waiting batches before them that may still grow."""
+        """Make a batch of the gathered tuples, and of the last waiting batch if it may still grow."""
         if 0 < self.room_in_last < self.gathered.count:
             self.fill_last_batch(snapshot.number)
         older: SinkBatch | None = None
-        while self.gathered.count <= self.room_in_last:
-            if (merged := merge_into_last(self.batches, self.gathered, UNWRITTEN_MAX // 2)) is None:
-                break
-            self.gathered, older = merged, self.batches.pop()
+        if self.gathered.count <= self.room_in_last:
+            if (merged := merge_into_last(self.batches, self.gathered, UNWRITTEN_MAX // 2)) is not None:
+                self.gathered, older = merged, self.batches.pop()
         gathered = self.gathered
         batch = self.end_batch(self.complete if is_early and older is None else snapshot.number, snapshot.now)
         if older is not None:
-            batch.made_at, batch.writes_waited = older.made_at, older.writes_waited
+            batch.made_at = older.made_at
         batch.encode(self.task.task, gathered.to_save())
-        if len(self.batches) == 1:
-            return
-        if self.merge_policy.is_atomic or not self.failures:  # the one before is full, and can drop its packed rows
-            self.batches[-2].extensible, batch.extensible = None, gathered
-        elif self.is_writing:  # for the case that this retry succeeds
+        if len(self.batches) > 1:
             batch.extensible = gathered
+            if not self.must_regroup:  # the one before is full, and can drop its packed rows
+                self.batches[-2].extensible = None
 
     @property
     def room_in_last(self) -> int:
-        return self.merge_policy.room_in_last(self.batches, self.failures > 0)
+        now = self.task.run_queue.now
+        running_s = now - self.began_at if self.is_writing and not self.failures else 0.0
+        return self.merge_policy.room_in_last(self.batches, max(self.write_s, running_s), now)
 
     def fill_last_batch(self, checkpoint: int) -> None:
         """Move as many gathered tuples into the last batch as it has room for."""
@@ -274,10 +282,12 @@ class SinkProcessor(Processor):
                 self.runner.submit(call)
                 return
             self.task.run_queue.current_task[0] = self.task.task
+            began = self.emitter.setup.clock()
             try:
                 call.check(call.function())
             except BaseException as error:
                 call.error = error
+            call.took_s = self.emitter.setup.clock() - began
             self.finish_write(call)
 
     def call_returned(self, call: OffLoopCall) -> None:
@@ -303,11 +313,13 @@ class SinkProcessor(Processor):
         """
         error = call.error
         batch = self.batches[0]
+        parts, self.parts_of_first = self.parts_of_first, []
+        batch.may_be_written |= not isinstance(error, FailTuple)
         if error is None:
             self.failures = 0
             self.retries.queue.succeeded(WRITE)
             self.written += batch.count
-            self.merge_policy.write_returned(self.batches)
+            self.write_s = call.took_s
             self.note_delays(batch, call)
             self.last_written = self.batches.popleft().name
             kept = min(LAST_ROWS, LAST_WEIGHT * batch.count // max(1, batch.weight))
@@ -319,7 +331,7 @@ class SinkProcessor(Processor):
             batch.tups, batch.whole = batch.all_tuples(), None  # an older row may take the place of a refused one
             batch.weight = weight_of(batch.tups)
         elif isinstance(error, FailTuple) and (refused := {*map(id, error.tups)} & {*map(id, batch.tups)}):
-            self.settle_refusal(batch, refused, error)
+            self.settle_refusal(batch, refused, error, parts)
         elif isinstance(error, FailTuple):
             self.wait(UsageError(f"write raised FailTuple({str(error)!r}) without tuples of its batch", NAME_TUPLES))
         else:
@@ -333,7 +345,6 @@ class SinkProcessor(Processor):
     def wait(self, error: BaseException) -> None:
         """Make the same call again later."""
         self.failures += 1
-        self.merge_policy.write_returned(self.batches)
         self.last_error = describe_error(error)
         asked = RetryLater.of(error, self.task.limiter.wall())
         self.outage_kind = outage_kind_of(error) if asked is None else SERVICE
@@ -344,14 +355,22 @@ class SinkProcessor(Processor):
         elif self.failures == REPORT_AGAIN:
             self.task.report_error(error, first)
 
-    def settle_refusal(self, batch: SinkBatch, refused: set[int], error: FailTuple) -> None:
-        """Give up the refused rows, unless the sink refuses every row. Then it is out, and keeps them."""
+    def settle_refusal(self, batch: SinkBatch, refused: set[int], error: FailTuple, parts: list[SinkBatch]) -> None:
+        """Give up the refused rows, unless the sink refuses every row. Then it is out, and keeps them.
+
+        `parts` are the batches from which this one was merged for this try.
+        """
         why = str(error.reasons.get(batch.tups[0], error))
         if len(refused) < len(batch.tups):
             self.retries.queue.succeeded(WRITE)
         elif not self.retries.queue.counts(WRITE, len(refused), why, self.task.run_queue.now):
-            self.wait(UsageError(f"write refuses every row: {why}", "They are kept. Correct the sink, and replace it"))
-            self.merge_batches()
+            if parts:
+                self.split_first(parts)
+            else:
+                self.merge_batches()
+            if not self.parts_of_first:
+                fix = "They are kept. Correct the sink, and replace it"
+                self.wait(UsageError(f"write refuses every row: {why}", fix))
             return
         self.failures = 0
         self.remove_refused(batch, refused, error)
@@ -360,15 +379,30 @@ class SinkProcessor(Processor):
         """Try all waiting rows together, so that a good one among the newer rows can end the outage.
 
         None of them has been written. The new batch waits for a checkpoint, so that a restart finds the same one.
+
+        A sink that writes row by row might never get through that batch once the outage is over. So unless commits
+        are atomic, each retry begins with the first batch alone, and the merged one exists for a single try. It has
+        the name of the first, so that the sink never sees the numbers go back.
         """
         if len(self.batches) > 1 and not self.delays_checkpoints:
             tups = [tup for batch in self.batches for tup in batch.all_tuples()]
             number = max(self.last_snapshot, self.complete) + 1
-            merged = SinkBatch(number, self.batches[-1].name, tups, self.batches[0].made_at)
+            # A sink would skip the newer rows under a name that it has stored.
+            is_permanent = self.merge_policy.is_atomic or self.batches[0].may_be_written
+            merged = SinkBatch(number, self.batches[-1 if is_permanent else 0].name, tups, self.batches[0].made_at)
+            self.parts_of_first = [] if is_permanent else list(self.batches)
             for batch in self.batches:
                 merged.read_times |= batch.read_times
             self.batches = deque([merged])
             self.merges += 1
+
+    def split_first(self, parts: list[SinkBatch]) -> None:
+        """Undo `merge_batches`. The parts wait for a checkpoint, or a restart would find more rows under that name."""
+        self.batches.popleft()
+        self.batches.extendleft(reversed(parts))
+        parts[0].number = max(self.last_snapshot, self.complete) + 1
+        parts[0].record = b""
+        self.merges += 1
 
     def remove_refused(self, batch: SinkBatch, refused: set[int], error: FailTuple) -> None:
         """Send the rows that can never be written as dead letters, and write the others under the same name.
@@ -392,7 +426,6 @@ class SinkProcessor(Processor):
             if self.early is not None:
                 self.early.wait_for(batch.number)
         if not batch.tups:
-            self.merge_policy.write_returned(self.batches)
             self.batches.popleft()
 
     @property

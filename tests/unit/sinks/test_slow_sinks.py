@@ -6,7 +6,7 @@ from math import ceil
 import pytest
 
 from kit.sinks import tuples
-from rainband import FailTuple, LocalCluster, ReliableSpout, Sink, TopologyBuilder
+from rainband import Batch, FailTuple, LocalCluster, ReliableSpout, Sink, TopologyBuilder
 from rainband.sinks import HttpSink, SqlSink
 from rainband.worker.batches.gathering import PACK_AT_ONCE, Gathering
 from rainband.worker.bolts import sinks
@@ -167,6 +167,69 @@ def test_a_slow_sink_that_fails_now_and_then_keeps_up(monkeypatch):
     written, _ = run(Flaky(), "exactly-once", seconds=120)
     assert written == list(range(len(written)))
     assert max(written_at - rows[0][1] for written_at, rows in WRITES) < 6 * WRITE_S
+
+
+class Loading(Sink):
+    """Each write takes 3 s, whatever its size. It fails between the two times in `outage`."""
+
+    def __init__(self, outage):
+        self.outage, self.began = outage, None
+
+    async def write(self, tups, batch):
+        now = asyncio.get_running_loop().time
+        self.began = self.began or tups[0]["at"]
+        if self.outage[0] <= now() - self.began < self.outage[1]:
+            raise ConnectionError("down")
+        await asyncio.sleep(3)
+        WRITES.append((now(), [tup.values for tup in tups]))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("outage", [(10, 50), (0, 40)], ids=["after a write", "from the start"])
+def test_the_lag_of_a_slow_sink_falls_as_soon_as_an_outage_ends(monkeypatch, outage):
+    monkeypatch.setitem(globals(), "ROWS", 1000)
+    written, _ = run(Loading(outage), "exactly-once", seconds=110)
+    assert written == list(range(len(written)))
+    lags = [written_at - rows[-1][1] for written_at, rows in WRITES]
+    first_after_outage = next(lag for lag in lags if lag > 30)
+    assert max(lags) <= first_after_outage + 3
+    assert lags[-1] < 10
+
+
+class Rejecting(Sink):
+    """It rejects the rows in `bad`, and every row for `down_s`. It cannot get through more than 30 rows in a call."""
+
+    allows_at_least_once = True
+
+    def __init__(self, bad=(), down_s=0):
+        self.bad, self.down_s, self.began, self.names = bad, down_s, None, []
+
+    async def write(self, tups, batch):
+        now = asyncio.get_running_loop().time()
+        self.began = self.began or now
+        self.names.append(Batch(batch).number)
+        assert self.names == sorted(self.names)
+        if refused := [tup for tup in tups if tup["n"] in self.bad or now < self.began + self.down_s]:
+            raise FailTuple("bad", tups=refused)
+        if self.down_s and len(tups) > 30:
+            raise ConnectionError("reset")
+        WRITES.append((now, [tup.values for tup in tups]))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("delivery", ["exactly-once", "at-least-once"])
+def test_a_sink_that_rejected_every_row_gets_small_batches_again(delivery):
+    written, letters = run(Rejecting(down_s=20), delivery)
+    assert letters < 10
+    assert written == list(range(letters, ROWS))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("delivery", ["exactly-once", "at-least-once"])
+def test_a_good_row_behind_500_bad_ones_ends_the_wait(monkeypatch, delivery):
+    monkeypatch.setitem(globals(), "ROWS", 520)
+    written, _ = run(Rejecting(bad=range(10, 510)), delivery, seconds=116)
+    assert written == [*range(10), *range(510, 520)]
 
 
 def test_a_subclass_with_its_own_write_is_not_taken_for_atomic():
