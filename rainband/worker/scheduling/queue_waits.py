@@ -4,7 +4,8 @@ A worker checks its bolt tasks CHECKS times per message timeout. It skips those 
 any other task, it restarts the timeouts of
 
 - the tuples that have arrived, or whose call has begun, since the last check;
-- all queued tuples, if the queue has moved since then, or if back-pressure holds the task.
+- all queued tuples, if the queue has moved since then, or if back-pressure holds the task;
+- the tuples of open calls, if an older call of their bolt has returned since then. They may queue in a pool or a server.
 
 So a forgotten tuple, a call that hangs and the tuples behind that call still time out.
 """
@@ -18,6 +19,7 @@ from typing import NamedTuple
 from rainband.acker.tree import Tree, TreeGroup
 from rainband.topology.tuples import Tuple
 from rainband.worker.bolts.task import BoltTask
+from rainband.worker.offloop.call import OffLoopCall
 from rainband.worker.trees.tracker import TreeTracker
 
 CHECKS = 10
@@ -39,6 +41,7 @@ class QueueWaits:
         self.timeout_s = timeout_s
         self.checked_at = -inf
         self.counts: dict[BoltTask, Counts] = {}
+        self.open_calls: dict[BoltTask, list[OffLoopCall]] = {}  # at the last check
 
     def is_due(self, now: float) -> bool:
         return now >= self.checked_at + self.timeout_s / CHECKS
@@ -62,13 +65,19 @@ class QueueWaits:
         self.counts = {bolt: Counts(bolt.stats.executed, bolt.begun + bolt.unbegun) for bolt in bolts}
         advanced = {bolt for bolt in bolts if bolt.stats.executed > before[bolt].executed}
         advanced_runners = {bolt.calls.runner for bolt in advanced if bolt.calls is not None}
+        oldest_returned = self.oldest_returned()
+        self.open_calls = {bolt: list(bolt.calls.open) for bolt in bolts if bolt.calls is not None}
         for bolt in bolts:
             if self.keeps_up(bolt, before[bolt]):
                 continue
+            returned_start = oldest_returned.get(bolt.emitter.component, inf)
             queued: list[Tuple] = []
             for call in bolt.calls.open if bolt.calls is not None else ():
                 if call.began is None:
                     queued += call.tups
+                elif call.start > returned_start:
+                    advanced.add(bolt)  # its input waits for these calls
+                    yield from call.tups
                 elif call.began >= self.checked_at:
                     yield from call.tups
             queued += bolt.input.unexecuted()
@@ -76,6 +85,16 @@ class QueueWaits:
                 yield from queued
             elif (arrived := self.counts[bolt].received - before[bolt].received) > 0:
                 yield from queued[-arrived:]
+
+    def oldest_returned(self) -> dict[str, float]:
+        """By component, the `start` of the oldest call that was open at the last check and has succeeded since."""
+        starts: dict[str, float] = {}
+        for bolt, calls in self.open_calls.items():
+            still_open = bolt.calls.open if bolt.calls is not None else ()
+            for call in calls:
+                if call not in still_open and call.began is not None and call.error is None:
+                    starts[bolt.emitter.component] = min(call.start, starts.get(bolt.emitter.component, inf))
+        return starts
 
     def keeps_up(self, bolt: BoltTask, before: Counts) -> bool:
         """Whether it has executed all that it had at the last check, and will soon have executed what it has now."""

@@ -12,6 +12,7 @@ from rainband import Bolt, LocalCluster, ManualBolt, ReliableSpout, TopologyBuil
 
 SECOND = 0.05
 CALLS = []
+SERVER = []
 
 
 class Rows(ReliableSpout):
@@ -42,6 +43,20 @@ class Slow(Bolt):
             CALLS.append(tup["n"])
             await asyncio.sleep(1e6 if tup["n"] == self.hangs_at else self.seconds * SECOND)
         self.emit(tup.values)
+
+
+class Pooled(Bolt):
+    """All tasks call one server, which works on two requests at a time."""
+
+    def __init__(self, hangs_at=None):
+        self.hangs_at = hangs_at
+
+    async def execute(self, tup):
+        if not SERVER:
+            SERVER.append(asyncio.Semaphore(2))
+        async with SERVER[0]:
+            CALLS.append(tup["n"])
+            await asyncio.sleep(1e6 if tup["n"] == self.hangs_at else 2 * SECOND)
 
 
 class Batches(Bolt):
@@ -78,6 +93,7 @@ class Gathers(ManualBolt):
 @contextmanager
 def chain(bolts, rows=40, fast=0, spouts=1, tasks=1, parallelism=1, workers=1, config=()):
     CALLS.clear()
+    SERVER.clear()
     settings = {"topology.workers": workers, "topology.message.timeout.secs": 30 * SECOND, **dict(config)}
     builder = TopologyBuilder("slow", config=settings)
     sources = [f"rows{number}" for number in range(spouts)]
@@ -107,6 +123,8 @@ MOVING = {
     "a row splits": ([Split(), Slow()], {"rows": 1}, 40),
     "no credit": ([Split(), Slow()], {"rows": 2, "workers": 3, "config": SMALL_QUEUES}, 80),
     "back-pressure": ([Slow(0.01, 16), Slow()], {"rows": 70, "workers": 3, "config": SMALL_QUEUES}, 140),
+    "calls queue in a server": ([Pooled()], {"rows": 100}, 100),
+    "tasks share a server": ([Pooled()], {"rows": 50, "tasks": 3, "parallelism": 3}, 150),
     "batches": ([Batches()], {"rows": 1000}, 1000),
     "gathered": ([Gathers(300), Slow(0, 64)], {"rows": 600}, 600),
 }
@@ -130,6 +148,7 @@ STUCK = {
     "forgotten": ([Gathers(forgets=3), Slow(0, 64)], {}, 1),
     "forgotten beside slow rows": ([Gathers(forgets=3), Slow()], {}, 1),
     "hung call": ([Slow(2, 2, hangs_at=1)], {}, 1),
+    "hung call in a server": ([Pooled(hangs_at=1)], {}, 1),
     "rows behind a hung call": ([Slow(hangs_at=1)], {"rows": 20, "workers": 2}, 19),
 }
 
