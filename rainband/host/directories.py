@@ -49,6 +49,7 @@ ENDED = "ended"
 GENERATION = "generation"
 EXECUTING = "executing"
 SUSPECTS = "suspects"
+UNPROVEN = "unproven"
 LOAD_CHECK = "load-check.msgpack"
 LOAD_RESULT = "load-result.msgpack"
 CONTROL = "control"
@@ -138,6 +139,11 @@ def was_executing(home: Path, port: int) -> bool:
         return bool((home / f"{EXECUTING}-{port}").read_bytes().strip(b"\0"))
     except OSError:
         return False
+
+
+def was_unproven(home: Path, port: int) -> bool:
+    """Whether the worker that has crashed on this port had a component that had begun rows, but completed none."""
+    return (home / f"{UNPROVEN}-{port}").exists()
 
 
 def is_placed(home: Path, slot: Slot) -> bool:

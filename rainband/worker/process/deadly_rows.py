@@ -1,8 +1,10 @@
 """Stops rows that crash their process. After its third crash, such a row fails without being executed.
 
 After a crash, the next process on the slot records the rows that it is executing in a file. A row that was being
-executed at two crashes is refused from then on. Rows that were being executed at one crash run one after the other.
+executed at two crashes is refused for REFUSING_S. Rows that were being executed at one crash run one after the other.
 Otherwise those that run beside the deadly one, in async calls or on other threads, would be refused with it.
+
+Another file exists while a component has begun rows but completed none, since then the host may be at fault.
 
 Only crashes count. When a worker is killed from outside, the supervisor removes the file, and a worker that ends
 normally removes it itself.
@@ -15,6 +17,7 @@ import inspect
 import mmap
 from collections import Counter
 from collections.abc import Callable
+from contextlib import suppress
 from math import inf
 from pathlib import Path
 from threading import Lock
@@ -23,11 +26,11 @@ from typing import Any, Final
 import msgspec
 
 from rainband.errors import FailTuple
-from rainband.host.directories import EXECUTING, SUSPECTS, write_file
+from rainband.host.directories import EXECUTING, SUSPECTS, UNPROVEN, write_file
 from rainband.worker.process.row_digests import DIGEST_BYTES, digest_of
 
 CAREFUL_S: Final = 60.0
-REFUSING_S: Final = 600.0  # after the last refusal, because a spout may replay the row much later
+REFUSING_S: Final = 600.0  # from a row's first refusal, because a spout may replay it much later
 CRASHES: Final = 2
 ALONE_S: Final = 1.0  # a call that is not async waits no longer for another, because it may hold up the worker's loop
 SIZE: Final = DIGEST_BYTES
@@ -63,7 +66,12 @@ class ExecutingRows:
         self.refused = frozenset(row for row, crashes in known.items() if crashes >= CRASHES)
         self.suspects = frozenset(known) - self.refused
         self.refusing: set[str] = set()  # the components that have refused a row
+        self.ban_ends: dict[bytes, float] = {}
         self.alone = Lock()
+        self.has_completed: dict[str, bool] = {}  # by component, once it has begun a row
+        self.completing = Lock()
+        self.unproven = home / f"{UNPROVEN}-{port}"
+        self.unproven.unlink(missing_ok=True)
         path.write_bytes(bytes(SIZE * CALLS))
         with path.open("r+b") as file:
             self.memory = mmap.mmap(file.fileno(), 0)
@@ -87,10 +95,12 @@ class ExecutingRows:
             for argument, rows in self.calls_for(component, given):
                 is_alone = not self.suspects.isdisjoint(rows) and self.alone.acquire(timeout=ALONE_S)
                 places = [self.begin(row, is_alone) for row in rows]
+                self.note_progress(component, has_completed=False)
                 try:
                     result = execute(argument)
                 finally:
                     self.end(places)
+                    self.note_progress(component, has_completed=True)
             return result
 
         async def recorded_awaited(given: Any) -> Any:
@@ -102,10 +112,12 @@ class ExecutingRows:
                     await asyncio.sleep(0.01)
                     is_alone = self.alone.acquire(blocking=False)
                 places = [self.begin(row, is_alone) for row in rows]
+                self.note_progress(component, has_completed=False)
                 try:
                     result = await execute(argument)
                 finally:
                     self.end(places)
+                    self.note_progress(component, has_completed=True)
             return result
 
         return recorded_awaited if inspect.iscoroutinefunction(execute) else recorded
@@ -122,15 +134,28 @@ class ExecutingRows:
             return [(given, [])]
         tups = given if isinstance(given, list) else [given]
         rows = [row_of(component, tup) for tup in tups]
-        if not self.refused.isdisjoint(rows):
-            self.refusing.add(component)
-            self.refuses_until = now + REFUSING_S
-            raise FailTuple(f"{CRASHES} worker processes crashed while executing it")
+        for row in self.refused.intersection(rows):
+            ban_ends = self.ban_ends.setdefault(row, now + REFUSING_S)
+            if now < ban_ends:
+                self.refusing.add(component)
+                self.refuses_until = max(self.refuses_until, ban_ends)
+                raise FailTuple(f"{CRASHES} worker processes crashed while executing it")
         if now >= self.until:
             return [(given, [])]
         if len(tups) > 1 and (self.suspects or len(tups) > len(self.free)):
             return [([tup], [row]) for tup, row in zip(tups, rows, strict=True)]
         return [(given, rows)]
+
+    def note_progress(self, component: str, has_completed: bool) -> None:
+        """Record that a call begins, or has ended without a crash. Only the first calls of a component do any work."""
+        if self.has_completed.get(component) in (True, has_completed):
+            return
+        with self.completing, suppress(OSError):  # a full disk must not fail the row
+            self.has_completed[component] = has_completed or self.has_completed.get(component, False)
+            if all(self.has_completed.values()):
+                self.unproven.unlink(missing_ok=True)
+            else:
+                self.unproven.touch(mode=0o600)
 
     def begin(self, row: bytes, is_alone: bool = False) -> int:
         """Record a row, and return its place in the file, or -1 if that is full."""

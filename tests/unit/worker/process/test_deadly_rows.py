@@ -12,7 +12,7 @@ import pandas as pd
 import pytest
 
 from rainband.errors import FailTuple
-from rainband.host.directories import forget_executing
+from rainband.host.directories import forget_executing, was_unproven
 from rainband.worker.process.deadly_rows import CAREFUL_S, REFUSING_S, ExecutingRows, row_of
 
 
@@ -58,12 +58,30 @@ def test_a_row_is_refused_after_its_third_kill(process: Process) -> None:
     execute(tuple_of("good"))
     rows.wrap_execute("another", 1, lambda tup: seen.append(tup.values[0]))(tuple_of("bad"))
     assert seen == ["bad", "good", "bad"]
-    for _ in range(3):  # for as long as a spout replays it
-        process.now += REFUSING_S - 1
+
+
+def test_a_ban_ends_although_its_row_keeps_coming_and_no_row_is_hashed_afterwards(process):
+    for _ in range(3):
+        process.crash("bad")
+    executed = []
+    execute = process.start().wrap_execute("bolt", 1, executed.append)
+    while process.now < REFUSING_S:
         with pytest.raises(FailTuple):
             execute(tuple_of("bad"))
-    process.now += REFUSING_S
+        process.now += 60
+    without_values = object()
     execute(tuple_of("bad"))
+    execute(without_values)
+    assert executed == [tuple_of("bad"), without_values]
+
+
+def test_a_crash_shows_whether_its_component_had_completed_a_row(process):
+    process.start()
+    rows = process.start()
+    unproven = []
+    for component in ("parse", "parse", "model", "model"):
+        rows.wrap_execute(component, 1, lambda tup: unproven.append(was_unproven(process.home, 1)))(tuple_of(1))
+    assert unproven == [True, False, True, False]
 
 
 def test_crashes_of_all_workers_of_a_host_count(process: Process) -> None:
