@@ -107,6 +107,8 @@ def _options() -> Iterator[Option]:
     deliveries = ("exactly-once", "at-least-once")
     yield Option("topology.sink.delivery", "str", "exactly-once", delivery, COMPONENT, choices=deliveries)
     yield _seconds("topology.event.hold.secs", None, "how long one tuple may hold back the watermark")
+    strict = "true: topology.event.hold.secs also applies while rows wait behind that tuple, which may then be late"
+    yield Option("topology.event.hold.strict", "bool", False, strict)
     yield Option("topology.state.url", "str", None, "where all hosts store state, e.g. s3://BUCKET/PATH")
     yield Option("topology.savepoint.url", "str", None, "folder or s3://BUCKET/PATH for scheduled savepoints")
     yield _seconds("topology.savepoint.interval.secs", 3600.0, "time between scheduled savepoints")

@@ -20,10 +20,10 @@ def for_dead_letters(component: ComponentStatistics) -> str:
     if component.dead_letters < MANY_LETTERS or not component.dead_letter_errors or component.is_sql:
         return ""
     errors = _as_tuple(component.dead_letter_errors)
-    return (
-        f"If an outage caused the dead letters, set waits_out={errors} on the bolt or step. "
-        f"If the rows are bad, gives_up_on={errors} skips their retries."
-    )
+    advice = f"If an outage caused the dead letters, set waits_out={errors} on the bolt or step."
+    if component.bad_row_errors:
+        advice += f" If the rows are bad, gives_up_on={_as_tuple(component.bad_row_errors)} skips their retries."
+    return advice
 
 
 def _as_tuple(names: Sequence[str]) -> str:

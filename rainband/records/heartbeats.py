@@ -191,6 +191,9 @@ class TaskCount(Record, frozen=True):
         tuple[str, ...], Custom("The exception classes on which rows used up their retries", merge_with=unite)
     ] = ()
     slow_state: Annotated[str, Text("Which state is costly, and what to use instead", length_max=2000)] = ""
+    bad_row_errors: Annotated[
+        tuple[str, ...], Custom("Those of the dead_letter_errors that may mean a bad row", merge_with=unite)
+    ] = ()
 
 
 TASK_MEASURES = collect_measures(TaskCount)

@@ -190,6 +190,7 @@ class ComponentStatistics(Record, frozen=True):
     held_results: int = 0  # tuples whose calls have succeeded, but whose results wait for an earlier tuple
     dead_letter_errors: tuple[str, ...] = ()  # the exception classes that rows have used up their retries on
     slow_state: str = ""  # which State takes most of a busy task's time to copy, and what to use instead
+    bad_row_errors: tuple[str, ...] = ()  # those of the `dead_letter_errors` that may mean a bad row
 
 
 class Cause(StrEnum):

@@ -14,6 +14,7 @@ from rainband import Bolt, InvalidTopology, State, StatefulBolt, TopologyContext
 from rainband.cli.failures import FirstErrors
 from rainband.cli.stopped_line import StoppedLine, retry_times_s
 from rainband.error_kinds import ErrorKind, kind_of, outage_kind_of
+from rainband.errors import ValueRefused
 from rainband.legacy_texts import outage_kind_in, with_code
 from rainband.records.heartbeats import ErrorRecord
 from rainband.streams import StreamBuilder
@@ -125,6 +126,17 @@ def test_many_dead_letters_bring_the_line_that_would_have_kept_them(cluster):
     running = cluster.submit(counted(max_retries=0))
     assert running.wait_drained(30).dead_letters == 11
     assert "waits_out=(TypeError,)" in cures(running)
+    assert "gives_up_on=(TypeError,)" in cures(running)
+
+
+@pytest.mark.parametrize("error", [BrokenPipeError(), caused(RuntimeError(), ConnectionError()), ValueRefused("image")])
+@pytest.mark.parametrize("options", [{}, {"max_retries": 0, "waits_for_outages": False}], ids=["waiting", "letters"])
+def test_advice_never_gives_up_on_an_outage_or_a_value_that_cannot_be_sent(cluster, error, options):
+    WORLD.fault = lambda n: error
+    running = cluster.submit(counted(**options))
+    cluster.advance(2)
+    assert cures(running)
+    assert "gives_up_on" not in cures(running)
 
 
 def test_mistakes_are_named():

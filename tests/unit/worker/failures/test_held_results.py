@@ -1,6 +1,7 @@
 """Results that wait behind a slow row are limited in bytes, and do not become late."""
 
 import asyncio
+import re
 from collections import Counter
 from types import SimpleNamespace
 
@@ -95,9 +96,9 @@ async def slowly(row):
     return row
 
 
-def submit_windows(cluster, arrivals, steps, workers=1):
+def submit_windows(cluster, arrivals, steps, workers=1, is_strict=False):
     config = {"topology.event.hold.secs": 2, "topology.workers": workers, "topology.executor.receive.buffer.size": 64}
-    builder = StreamBuilder("visits", CONFIG | config)
+    builder = StreamBuilder("visits", CONFIG | config | {"topology.event.hold.strict": is_strict})
     rows = steps(builder.source(timed_rows(arrivals, event_time="n")))
     rows.window(Tumbling(5), lateness_s=0).count().map(lambda window: WORLD.seen.append(window.value))
     return cluster.submit(builder.create_topology())
@@ -177,3 +178,51 @@ def test_a_row_that_gets_stuck_after_a_stall_does_not_keep_windows_open(cluster)
     submit_windows(cluster, trickle(10, 4), lambda rows: rows.map(locate).key_by("n").first().map(hang), workers=2)
     cluster.advance(10)
     assert WORLD.seen[:7] == [5, 5, 4, 5, 5, 5, 5]
+
+
+async def locate_stuck(row):
+    await asyncio.sleep(600 if row["n"] == 10 else 0)
+    return {"n": row["n"]}
+
+
+def refuse_one(state, row):
+    if row["n"] == 10:
+        WORLD.calls[10] += 1
+        raise ConnectionError("refused")
+    return state, row["n"]
+
+
+STUCK = {
+    "behind its key": lambda rows: rows.key_by(lambda row: row["n"] % 2).map_with_state(
+        refuse_one, max_retries=20, retry_delay_s=3, retry_delay_max_s=3
+    ),
+    "for the order": lambda rows: rows.map(locate_stuck).key_by("n").first(),
+    "for a free call": lambda rows: rows.map(locate_stuck, max_in_flight=1),
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("wait", STUCK)
+def test_health_names_the_row_that_suspends_the_hold_limit(cluster, wait):
+    running = submit_windows(cluster, trickle(10, 8), STUCK[wait])
+    cluster.advance(8)
+    (finding,) = [finding for finding in running.statistics().health.findings if finding.kind == "held_up"]
+    assert re.search(r"the row .*\b10\b.* so windows stay open", finding.text)
+    assert "topology.event.hold.strict=true" in finding.cure
+    assert len(WORLD.seen) <= 2
+
+
+@pytest.mark.slow
+def test_a_strict_hold_limit_closes_windows_and_shortens_no_retry(cluster):
+    running = submit_windows(cluster, trickle(10, 8), STUCK["behind its key"], is_strict=True)
+    cluster.advance(8)
+    assert len(WORLD.seen) >= 10
+    cluster.advance(60)
+    assert (WORLD.calls[10], running.statistics().dead_letters) == (21, 1)
+    assert running.statistics().late >= 30
+
+
+def test_strict_without_a_limit_gets_a_warning():
+    builder = StreamBuilder("visits", {"topology.event.hold.strict": True})
+    builder.source([1]).print()
+    assert any("also set topology.event.hold.secs" in warning for warning in builder.create_topology().warnings)
