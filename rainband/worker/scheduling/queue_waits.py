@@ -5,7 +5,7 @@ any other task, it restarts the timeouts of
 
 - the tuples that have arrived, or whose call has begun, since the last check;
 - all queued tuples, if the queue has moved since then, or if back-pressure holds the task;
-- the tuples of open calls, if an older call of their bolt has returned since then. They may queue in a pool or a server.
+- the tuples of open calls, if an older call of their bolt has returned since then, as in a pool or a server.
 
 So a forgotten tuple, a call that hangs and the tuples behind that call still time out.
 """
