@@ -36,6 +36,8 @@ def drain(
         names.update(progress.left)
         if not progress.is_early:
             request = Drain(progress.supervisor, "look")
+            if hung := sorted(names & progress.hung.keys()):
+                raise _cannot_start(progress, hung[0])
             moved = tuple([one for one in topologies if one.name in names])
             starting = any(one.status is TopologyStatus.REBALANCING for one in moved)
             if not progress.left and (not starting or now() >= until):
@@ -45,6 +47,12 @@ def drain(
         elif now() >= until:
             raise ClusterUnavailable("Nimbus has only just started, and has changed nothing", "Try again")
         pause(POLL_S)
+
+
+def _cannot_start(progress: DrainProgress, name: str) -> NotReached:
+    what = f"{name} has left {progress.supervisor}, but a worker cannot start: {progress.hung[name]}"
+    go_back = f"rainband drain {progress.supervisor} --undo, then rainband rebalance {name}"
+    return NotReached(what, f"Keep the disk of {progress.supervisor}. To go back: {go_back}")
 
 
 def _not_empty(progress: DrainProgress) -> NotReached:

@@ -270,7 +270,8 @@ class Running:
 
         A component gets more tasks if it would otherwise have fewer tasks than executors. All workers then restart,
         from a savepoint or from the spouts' positions. If that is impossible, Refused is raised and the topology keeps
-        running unchanged.
+        running unchanged. Refused is also raised if the start of a worker times out twice; the topology then keeps its
+        new placement until you rebalance it again.
         """
         timeout_s = in_seconds(timeout_s)
         executors = check_executor_counts(parallelism)
@@ -283,7 +284,7 @@ class Running:
             while (summary := Running(self.name, control).summary()).is_copying:  # as long as the state is large
                 self._pause(POLL_MAX_S)
             timeout_s = (summary.due_s or 0.0) + REBALANCE_S
-        after = self._wait(is_rebalanced, timeout_s, "it was not rebalanced", awaits_loading)
+        after = self._wait(has_rebalance_ended, timeout_s, "it was not rebalanced", awaits_loading)
         if any(component.tasks < executors.get(name, 0) for name, component in after.components.items()):
             raise Refused(f"{self.name} {after.scaling or 'keeps its tasks'}")
         if rebalance_outcome_of(after) is RebalanceOutcome.FAILED:
@@ -626,6 +627,11 @@ def attributed(error: ErrorRecord) -> str:
 def is_loading(now: Statistics) -> bool:
     """Whether a worker is loading a component. Its supervisor limits that time, so it is safe to wait."""
     return any(worker.loading for worker in now.workers) and not crash_loop(now)
+
+
+def has_rebalance_ended(now: Statistics) -> bool:
+    has_failed = now.rebalance_outcome is RebalanceOutcome.FAILED and now.status is not TopologyStatus.REBALANCING
+    return has_failed or is_rebalanced(now)
 
 
 def is_rebalanced(now: Statistics) -> bool:

@@ -43,6 +43,8 @@ class FailureHistory:
     left_at: dict[str, float] = field(default_factory=dict)  # when a failing worker last left each supervisor
     failed_slots: dict[Slot, float] = field(default_factory=dict)  # when it left them, without avoiding their host
     troubled_at: float = 0.0  # when a worker last failed
+    moved_on_trial: set[Executor] = field(default_factory=set)  # to see whether its crashes follow it
+    trials: dict[Executor, tuple[str, str]] = field(default_factory=dict)  # undecided: the old host, and the reason
 
 
 @dataclass
@@ -188,6 +190,14 @@ class KnownTopologies:
     def schedule(self, entry: TopologyEntry, *, rebalance: bool) -> Schedule:
         if not rebalance and self.is_pinned(entry):
             return assignments.place_pinned(entry, self.capacity.usable(entry))
+        known = self.by_id.get(entry.topology_id)
+        if rebalance and known is not None and (hung := known.reports.hung(known.entry)):
+            # Otherwise a rebalance back to fewer workers might keep just the one that cannot start.
+            hosts = {slot.supervisor for slot in hung}
+            others = {slot for slot in self.capacity.usable(entry, leaving=True) if slot.supervisor not in hosts}
+            schedule = self.capacity.place(entry, others, rebalance=True)
+            if schedule.slots and not schedule.missing:
+                return schedule
         return self.capacity.schedule(entry, rebalance=rebalance)
 
     def schedule_after(self, old: TopologyEntry, new: TopologyEntry, renamed: Mapping[str, str]) -> Schedule:

@@ -23,6 +23,8 @@ class DrainProgress(Record, frozen=True, tag="drain_progress"):
     """`left` names the topologies that are still there, and `stuck` says for some of them why they cannot move.
     Those that are also in `restoring` have moved, but have completed no checkpoint since.
 
+    `hung` says for the topologies on other hosts why a worker of theirs cannot start.
+
     `is_early`: a new leader has not heard of all supervisors yet, so it has done nothing. Repeat the request.
     """
 
@@ -31,3 +33,4 @@ class DrainProgress(Record, frozen=True, tag="drain_progress"):
     stuck: dict[str, str] = {}
     is_early: bool = False
     restoring: tuple[str, ...] = ()
+    hung: dict[str, str] = {}

@@ -276,6 +276,8 @@ class WorkerHeartbeat(Record, frozen=True):
     loading: str = ""  # the component that it is importing, opening or preparing, once that takes a while
     row_crashes: int = 0  # how many of the `failures` happened while a recorded row was being executed
     disk_full: bool | None = None  # whether that is the cause of its `write_error`
+    fruitless_crashes: int = 0  # how many of the last `failures` came before any row was known to be completed
+    hung_in: str = ""  # the component that did not load in time, if that was the last of the `failures`
 
 
 class DiskSpace(Record, frozen=True):

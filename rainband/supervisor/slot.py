@@ -14,8 +14,8 @@ Late events, about a process that the slot no longer has or a topology that is n
 `now` is monotonic seconds. A slot never has two processes, because StartWorker is requested only in states without a
 pid, and only `WorkerExited` removes one.
 
-A dead worker is restarted at once if it had lived for `healthy_s`, or for `blameless_s` and was killed from outside.
-Otherwise the first restart is immediate, and the next ones come after 1, 2, 4 … `backoff_max_s` seconds.
+A dead worker is restarted at once if it was running and had lived for `healthy_s`, or for `blameless_s` and was killed
+from outside. Otherwise the first restart is immediate, and the next ones come after 1, 2, 4 … `backoff_max_s` seconds.
 
 An example: each event, the state that follows, and the actions:
 
@@ -83,6 +83,8 @@ class SlotState:
     killed: bool = False
     cause: str = ""
     row_crashes: int = 0  # those of the `crashes` that are attributed to a row
+    fruitless_crashes: int = 0  # the last of the `crashes`, before which no row is known to have been completed
+    hung_in: str = ""  # the component that the last worker was killed for, because it did not load in time
 
 
 # Events: the observations of the shell.
@@ -155,6 +157,7 @@ class WorkerExited:
     from_outside: bool = False
     never_ran: bool = False
     in_row: bool = False  # it was executing a row, which is a suspect now
+    has_completed_rows: bool = False  # before that row, in each component that had begun one
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,6 +166,7 @@ class WorkerStalled:
 
     pid: int
     reason: str
+    loading: str = ""  # the component, if that has not loaded in time
 
 
 @dataclass(frozen=True, slots=True)
@@ -379,7 +383,9 @@ def _unblocked(slot: SlotState, event: PortFree, now: float, limits: SlotTimeout
 
 def _ready(slot: SlotState, event: WorkerReady, now: float, limits: SlotTimeouts) -> SlotStep:
     # A report may still arrive after the kill, whose reason must stay.
-    return replace(slot, state=SlotPhase.RUNNING, due=math.inf, cause=slot.cause if slot.killed else ""), ()
+    if not slot.killed:
+        slot = replace(slot, cause="", hung_in="")
+    return replace(slot, state=SlotPhase.RUNNING, due=math.inf), ()
 
 
 def with_more_time(slot: SlotState, now: float, limits: SlotTimeouts) -> SlotState:
@@ -395,11 +401,11 @@ def _start_timeout(slot: SlotState, event: Tick, now: float, limits: SlotTimeout
 
 
 def _stalled(slot: SlotState, event: WorkerStalled, now: float, limits: SlotTimeouts) -> SlotStep:
-    return (slot, ()) if slot.killed else _give_up(slot, event.reason)
+    return (slot, ()) if slot.killed else _give_up(slot, event.reason, event.loading)
 
 
-def _give_up(slot: SlotState, reason: str) -> SlotStep:
-    slot = replace(slot, due=math.inf, killed=True, cause=reason)
+def _give_up(slot: SlotState, reason: str, hung_in: str = "") -> SlotStep:
+    slot = replace(slot, due=math.inf, killed=True, cause=reason, hung_in=hung_in)
     return slot, (LogLine(f"killing worker {slot.pid} of {slot.topology}: {reason}"), KillWorker(slot.pid))
 
 
@@ -410,13 +416,16 @@ def _died(slot: SlotState, event: WorkerExited, now: float, limits: SlotTimeouts
     lived = now - slot.started_at
     ran = slot.state is SlotPhase.RUNNING
     # A worker that had run for a while and was killed from outside is not to blame.
-    forgiven = lived >= limits.healthy_s or (ran and event.from_outside and lived >= limits.blameless_s)
+    forgiven = ran and (lived >= limits.healthy_s or (event.from_outside and lived >= limits.blameless_s))
     before = 0 if forgiven else slot.crashes
-    wait = _backoff(before, limits) if before else 0.0
+    # A start that has hung has waited long enough. The short pause lets Nimbus see that the slot has no worker.
+    wait = _backoff(1 if lived >= limits.healthy_s else before, limits) if before else 0.0
     notices = () if event.never_ran else (AnnounceDeath(slot.topology),)
     when = f"in {wait:g} s" if wait else "now"
     line = LogLine(f"worker {slot.pid} of {slot.topology} died after {lived:.1f} s: {cause}; restarting {when}")
     slot = replace(slot, row_crashes=(0 if forgiven else slot.row_crashes) + event.in_row)
+    fruitless = 0 if event.has_completed_rows else (0 if forgiven else slot.fruitless_crashes) + 1
+    slot = replace(slot, fruitless_crashes=fruitless, hung_in=slot.hung_in if slot.killed else "")
     slot = replace(slot, pid=0, crashes=before + 1, restarts=slot.restarts + 1, killed=False, cause=cause)
     if wait > 0:
         slot = replace(slot, state=SlotPhase.BACKING_OFF, due=now + wait)

@@ -19,7 +19,7 @@ from typing import Protocol
 import msgspec
 
 from rainband.errors import Refused
-from rainband.host.directories import forget_executing, read_plan, stacks_path, was_executing
+from rainband.host.directories import forget_executing, read_plan, stacks_path, was_executing, was_unproven
 from rainband.host.exit_codes import NEVER_RAN_CODE
 from rainband.host.heartbeat_budget import ERRORS_BYTES_MAX, PositionTurns, first_errors, share_positions
 from rainband.host.loop_progress import LoopProgress
@@ -196,7 +196,8 @@ class SlotController:
         if (load := self.load) is not None and now >= load.due:
             self.load = None
             limit = f"{self.supervisor.limits.start_timeout_s:g} s (supervisor.worker.start.timeout.secs)"
-            self.feed(slot.WorkerStalled(self.slot.pid, f"'{load.component}' did not load within {limit}"), now)
+            reason = f"'{load.component}' did not load within {limit}"
+            self.feed(slot.WorkerStalled(self.slot.pid, reason, loading=load.component), now)
         if now >= self.slot.due:
             self.feed(slot.Tick(), now)
         self.collect_stacks(now)
@@ -361,8 +362,9 @@ class SlotController:
             forget_executing(self.supervisor.disk.home(self.slot.topology), self.port)
         never_ran = end.code == NEVER_RAN_CODE
         in_row = not never_ran and self._was_executing()
+        has_completed_rows = in_row and not self._was_unproven()
         # This announces the death, and may start the next worker.
-        self.feed(slot.WorkerExited(pid, end.cause, from_outside, never_ran, in_row), now)
+        self.feed(slot.WorkerExited(pid, end.cause, from_outside, never_ran, in_row, has_completed_rows), now)
         # The state machine needed the record to announce the death. It may also have started the next worker.
         if self.process is None:
             self._remember(None)
@@ -372,6 +374,10 @@ class SlotController:
     def _was_executing(self) -> bool:
         topology = self.slot.topology
         return topology is not None and was_executing(self.supervisor.disk.home(topology), self.port)
+
+    def _was_unproven(self) -> bool:
+        topology = self.slot.topology
+        return topology is not None and was_unproven(self.supervisor.disk.home(topology), self.port)
 
     def _record_cut_off(self, pid: int, now: float) -> None:
         """A worker has not stopped in time. One that had closed all its tasks has said so in its last heartbeat."""
@@ -557,6 +563,7 @@ class SlotController:
             beat, state=state, errors=tuple(self.errors_sent), restarts=current.restarts, note=current.cause,
             blocked_by=self.blocked_by, over_memory=over.reason if over and over.topology == topology else "",
             failures=current.crashes + current.failures, row_crashes=current.row_crashes, loading=loading,
+            fruitless_crashes=current.fruitless_crashes, hung_in=current.hung_in,
         )  # fmt: skip
 
     def process_reports(self, now: float) -> list[SlotProcess]:

@@ -59,6 +59,8 @@ class Host:
         self.clock = HostClock(world, address, offset)
         self.powered = True
         self.has_deadly_rows = False  # each crash here leaves the record of a row
+        self.crashes_at_every_row = False
+        self.hanging_component = ""  # whose prepare never returns here
         self.bad_until = self.full_until = 0.0
         self.memory = SupervisorMemory(name, "token", ports)
         self.homes: dict[str, Assignment | None] = {}
@@ -171,12 +173,17 @@ class SimSlotController(SlotController):
         return slot.WorkerStarted(process.pid)
 
     def _was_executing(self) -> bool:
-        return self.supervisor.machine.has_deadly_rows
+        return self.supervisor.machine.has_deadly_rows or self._was_unproven()
+
+    def _was_unproven(self) -> bool:
+        return self.supervisor.machine.crashes_at_every_row
 
     def _end_of_log(self) -> str:
         return ""
 
     def check_worker(self, now: float) -> None:
+        if self.load is not None:
+            self.load.is_slow = True
         if self.process is None or self.slot.state is not SlotPhase.RUNNING:
             return
         process = cast(Handle, self.process).process

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from rainband.host.exit_codes import NEVER_RAN_CODE
-from rainband.host.messages import Assign, HeartbeatMessage, Hello, PartWritten, Stop, ToWorker
+from rainband.host.messages import Assign, HeartbeatMessage, Hello, Loading, PartWritten, Stop, ToWorker
 from rainband.records.checkpoints import CheckpointPart
 from rainband.records.heartbeats import WorkerState
 from rainband.records.placement import Assignment, Slot
@@ -153,6 +153,9 @@ class WorkerProcess:
         if self.world.time < self.host.bad_until:
             self.end(NEVER_RAN_CODE, "this host lacks a package")
             return
+        if self.host.hanging_component and self.host.supervisor is not None:
+            self.host.supervisor.told(self.port, Loading(self.pid, self.host.hanging_component))
+            return
         submitted = self.world.submitted_topologies[self.topology_id]
         if isinstance(submitted.oracle, StateOracle) and self._waits_for_generation(assignment):
             return
@@ -255,6 +258,9 @@ class WorkerProcess:
         deadline = self.shell.step(now)
         self.passes += 1
         self.world.steps += 1
+        if self.host.crashes_at_every_row and any(bolt.runner.begun for bolt in worker.wiring.local_bolts.values()):
+            self.kill(from_outside=False, cause="killed by SIGILL")
+            return
         if worker.state is WorkerState.CRASHED:
             self.shell.beat(now)
             self.end(NEVER_RAN_CODE if self.passes == 1 else 1, "exit code")

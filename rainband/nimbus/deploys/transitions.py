@@ -8,12 +8,13 @@
     REPLACING     until nothing is pending                     then the successor takes over
     KILLING       until nothing is pending or staged           then the topology is removed
 
-Every wait but COPYING also ends when it is due.
+Every wait but COPYING also ends when it is due. MOVING also ends when the start of a worker has timed out twice.
 """
 
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Iterable
 from dataclasses import replace
 from functools import partial
 
@@ -21,6 +22,7 @@ import msgspec
 
 from rainband.cluster.store import Change
 from rainband.errors import Refused
+from rainband.nimbus.checkpointing.savepoints import is_paused_to_copy
 from rainband.nimbus.deploys import admission, pauses, rescaling, versions
 from rainband.nimbus.deploys.early_copies import EarlyCopies
 from rainband.nimbus.deploys.handover import handed_on
@@ -81,10 +83,20 @@ class Transitions:
     def advance(self, now: float) -> None:
         """End the waits that are over."""
         for topology_id, due, known in self._waiting():
-            if known.entry.phase is Phase.MOVING and known.reports.is_loading():
+            entry, hung = known.entry, known.reports.hung(known.entry)
+            if hung and now >= due and is_paused_to_copy(entry):  # no further checkpoint will complete
+                self._savepoints.fall_back(entry, self._topologies.last_checkpoint(entry), now)
+            if hung and entry.phase is Phase.MOVING:
+                self._topologies.attempt(topology_id, partial(self._end_hung_move, known, hung.values(), now))
+            elif entry.phase is Phase.MOVING and known.reports.is_loading():
                 known.due = now + self._launch_s
             elif now >= due or self._is_over(known, now):
                 self._topologies.attempt(topology_id, partial(self.end, known, now))
+
+    def _end_hung_move(self, known: KnownTopology, reasons: Iterable[str], now: float) -> None:
+        self.end(known, now)
+        text = f"was rebalanced, but a worker cannot start: {'; '.join(reasons)}. To go back, rebalance it again"
+        self._topologies.tell_scaling(known.entry, text, RebalanceOutcome.FAILED)
 
     def deadline(self) -> float:
         return min([due for _, due, _ in self._waiting()], default=float("inf"))

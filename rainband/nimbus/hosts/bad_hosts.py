@@ -7,6 +7,9 @@
 A crash that a row caused says nothing about the host, and a move would lose the list of suspect rows there. Such a
 worker moves only if it is still crashing after ten minutes, and its host is not avoided.
 
+But if it has crashed four times without completing a row, a broken host looks just like a series of bad rows. It then
+moves once, and its old host is avoided only if it processes rows on the new one without a crash.
+
 Other workers stay on the host. Nothing is stored, so the next leader finds a bad host out for itself.
 """
 
@@ -22,12 +25,14 @@ from rainband.nimbus.deploys.lifecycle import Phase
 from rainband.nimbus.hosts.registry import AvoidedHost, SupervisorRegistry
 from rainband.nimbus.placement.scheduler import Schedule
 from rainband.nimbus.topologies import KnownTopologies, KnownTopology
+from rainband.nimbus.workers.reports import is_spout
 from rainband.records.health import Finding
 from rainband.records.heartbeats import WorkerHeartbeat, WorkerState
 from rainband.records.placement import Slot
 
 FAILURES_MIN = 4
 UNWRITTEN_S = 5.0
+TRIAL_S = 10.0  # within which replayed rows would crash the worker on its new host too
 MOVES_MAX = 3  # of one executor, until its topology has run without a failure for CALM_S
 CALM_S = 600.0
 RETRY_S = 600.0  # between further moves
@@ -48,10 +53,13 @@ class BadHosts:
         entry = known.entry
         overdue = known.reports.overdue(entry.slots, now, self._launch_s)
         troubled = _troubled_workers(known, now)
+        if known.failures.trials:
+            self._judge_trials(known, now)
         if not troubled and not overdue:
             if now >= known.failures.troubled_at + CALM_S:
                 known.failures.moves.clear()
                 known.failures.left_at.clear()
+                known.failures.moved_on_trial.clear()
             return
         known.failures.troubled_at = now
         if entry.phase not in (Phase.RUNNING, Phase.MOVING) or self._topologies.is_pinned(entry):
@@ -61,6 +69,19 @@ class BadHosts:
         suspects = {slot.supervisor for slot in [*troubled, *overdue]}
         if not self._move(known, late | failing, suspects, now):
             self._move(known, late, (), now)  # another port of the same host may do
+
+    def _judge_trials(self, known: KnownTopology, now: float) -> None:
+        """Avoid the old hosts of the workers that were moved on trial, and now succeed."""
+        entry, trials = known.entry, known.failures.trials
+        steady = known.reports.steady(now, TRIAL_S)
+        for executor, (supervisor, reason) in list(trials.items()):
+            slot = entry.where.get(executor)
+            beat = None if slot is None else known.reports.beat(slot)
+            if slot is None or slot.supervisor == supervisor or (beat is not None and beat.failures):
+                del trials[executor]
+            elif slot in steady and any(task.acked for task in steady[slot].tasks if not is_spout(entry, task)):
+                del trials[executor]
+                self._registry.avoid(entry.name, supervisor, AvoidedHost(reason, now + self._avoid_s))
 
     def _move(self, known: KnownTopology, reasons: Mapping[Slot, str], suspects: Container[str], now: float) -> bool:
         """Move the workers in `reasons` to free slots that are not on `suspects`. Returns whether any has moved."""
@@ -82,10 +103,15 @@ class BadHosts:
         if schedule is None:
             return False
         blamed = [slot for slot in leaving if not _is_fault_of_rows(known.reports.beat(slot))]
+        on_trial = [slot for slot in leaving if slot not in blamed and _deserves_trial(known, slot)]
         topologies.write(entry, topologies.scheduled(entry, schedule))
         moved = [executor for executor, slot in entry.where.items() if slot in leaving]
         history.moves.update(moved)
         history.moved_at |= dict.fromkeys(moved, now)
+        for executor, slot in entry.where.items():
+            if slot in on_trial:
+                history.moved_on_trial.add(executor)
+                history.trials[executor] = slot.supervisor, reasons[slot]
         for slot in leaving:
             topologies.news.failed_on(entry, slot, reasons[slot])
             history.left_at[slot.supervisor] = now
@@ -133,7 +159,8 @@ def _failure(known: KnownTopology, slot: Slot, beat: WorkerHeartbeat, now: float
     # Workers also fail to start because no Nimbus answers, so this leader must have seen one of the failures.
     keeps_failing = beat.failures >= FAILURES_MIN and beat.failures > history.fewest[slot]
     if keeps_failing and beat.state is WorkerState.CRASHED:
-        if _is_fault_of_rows(beat) and now < history.crashing_since[slot] + RETRY_S:
+        is_recent = now < history.crashing_since[slot] + RETRY_S
+        if _is_fault_of_rows(beat) and is_recent and not _deserves_trial(known, slot):
             return ""
         errors = [one.error for one in known.reports.errors() if (one.host, one.port) == (beat.host, slot.port)]
         cause = (errors[-1] if errors else beat.note).partition("\n")[0]
@@ -145,6 +172,13 @@ def _failure(known: KnownTopology, slot: Slot, beat: WorkerHeartbeat, now: float
 
 def _is_fault_of_rows(beat: WorkerHeartbeat | None) -> bool:
     return beat is not None and not beat.write_error and beat.failures - beat.row_crashes < FAILURES_MIN
+
+
+def _deserves_trial(known: KnownTopology, slot: Slot) -> bool:
+    """Whether the worker keeps crashing before it completes a row, and has not been moved for that yet."""
+    beat = known.reports.beat(slot)
+    has_moved = any(known.entry.where.get(executor) == slot for executor in known.failures.moved_on_trial)
+    return beat is not None and beat.fruitless_crashes >= FAILURES_MIN and not has_moved
 
 
 def _only_host_fails(known: KnownTopology, slot: Slot, beat: WorkerHeartbeat) -> bool:

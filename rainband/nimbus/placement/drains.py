@@ -76,7 +76,8 @@ class Drains:
         left = tuple(sorted([*running, *restoring]))
         if left and name not in self._drained:
             raise Refused(f"the drain of {name} ended before it was empty", "It was undone, or has restarted")
-        return DrainProgress(name, left, {} if is_early else dict(self._stuck_on(name)), restoring=restoring)
+        stuck = {} if is_early else dict(self._stuck_on(name))
+        return DrainProgress(name, left, stuck, restoring=restoring, hung=dict(self._hung_away_from(name)))
 
     def hear(self, beat: SupervisorHeartbeat) -> None:
         if self._drained.get(beat.supervisor) not in (None, beat.incarnation):
@@ -170,6 +171,13 @@ class Drains:
                 capacity = capacity.after(entry, schedule)
             elif name in entry.supervisors:
                 yield entry.name, why
+
+    def _hung_away_from(self, name: str) -> Iterator[tuple[str, str]]:
+        """The topologies that are not on this supervisor and have a worker whose start hangs, with the reason."""
+        for known in self._topologies.by_id.values():
+            entry = known.entry
+            if entry.phase is Phase.RUNNING and name not in entry.supervisors and (hung := known.reports.hung(entry)):
+                yield entry.name, "; ".join(hung.values())
 
     def _obstacle(self, entry: TopologyEntry) -> str:
         """Why it cannot move even if there is room, or ''."""

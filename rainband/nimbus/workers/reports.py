@@ -139,6 +139,8 @@ class WorkerReports:
                     note=beat.note,
                     failures=beat.failures,
                     row_crashes=beat.row_crashes,
+                    fruitless_crashes=beat.fruitless_crashes,
+                    hung_in=beat.hung_in,
                 )
             elif last.beat.incarnation != beat.incarnation:
                 if self._has_checkpoints and last.beat.pid == beat.pid:
@@ -271,6 +273,14 @@ class WorkerReports:
     def is_loading(self) -> bool:
         """Whether a worker that is not in a crash loop is loading a component. Its supervisor limits that time."""
         return any(self.beat(slot) is not None for slot in self._loading)
+
+    def hung(self, entry: TopologyEntry) -> dict[Slot, str]:
+        """The workers that have failed at least twice, last because a component did not load, each with the reason."""
+        return {
+            slot: f"on {slot.supervisor}, {beat.note}"
+            for slot in sorted(entry.slots)
+            if (beat := self.beat(slot)) is not None and beat.hung_in and beat.failures > 1
+        }
 
     def moved(self, entry: TopologyEntry) -> bool:
         """Whether every worker is running and knows the current assignment."""

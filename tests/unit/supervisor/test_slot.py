@@ -140,3 +140,25 @@ def test_what_the_table_does_not_hold_is_refused(state: SlotPhase) -> None:
                 continue
             with pytest.raises(IllegalEvent):
                 step(slot, event, now)
+
+
+def test_start_timeouts_count_as_failures_but_cause_no_long_pause() -> None:
+    slot, now = SlotState(6700, SlotPhase.STARTING, "a", "a"), 0.0
+    for _ in range(6):
+        slot, _ = step(slot, machine.WorkerStarted(PID), now)
+        now += 120
+        slot, _ = step(slot, machine.WorkerStalled(PID, "too slow", loading="model"), now)
+        slot, _ = step(slot, machine.WorkerExited(PID, "signal 9"), now)
+        now += 1
+        if slot.state is SlotPhase.BACKING_OFF:
+            slot, _ = step(slot, machine.Tick(), now)
+            slot, _ = step(slot, machine.Localized("a"), now)
+    assert (slot.crashes, slot.hung_in) == (6, "model")
+    slot, _ = step(slot, machine.WorkerStarted(PID), now)
+    assert step(slot, machine.WorkerReady(PID), now)[0].hung_in == ""
+
+
+def test_a_completed_row_ends_a_series_of_fruitless_crashes() -> None:
+    slot = SlotState(6700, SlotPhase.RUNNING, "a", "a", PID, crashes=3, fruitless_crashes=3)
+    crashes = [machine.WorkerExited(PID, "SIGILL", in_row=True, has_completed_rows=has) for has in (False, True)]
+    assert [step(slot, crash, 1.0)[0].fruitless_crashes for crash in crashes] == [4, 0]
