@@ -33,6 +33,7 @@ COMPARISONS = {
     "kafka-job": "benchmarks.kafka_job.measure",
     "steady": "benchmarks.steady.measure",
     "steady-setups": "benchmarks.steady.setups",
+    "kafka-backlog": "benchmarks.steady.backlog",
     "lone-row": "benchmarks.lone_row",
     "hop": "benchmarks.hop",
     "large-state": "benchmarks.large_state",
@@ -45,6 +46,7 @@ COMPARISONS = {
     "peers": "benchmarks.compare",
     "bolts-beside-flink": "benchmarks.beside_flink",
 }
+SIZES = ("keys", "budget_mb", "rows")
 
 
 def main(argv: Sequence[str]) -> int:
@@ -52,13 +54,13 @@ def main(argv: Sequence[str]) -> int:
     given = flags().parse_args(argv)
     unwind_on_sigterm()
     if given.name == "all":
-        return report.measure_all(given.rounds, given.only)
+        return report.measure_all(given.rounds, given.only, given.seconds)
     try:
         if given.name in COMPARISONS:
-            sizes = {name: size for name in ("keys", "budget_mb") if (size := getattr(given, name)) is not None}
+            sizes = {name: size for name in SIZES if (size := getattr(given, name)) is not None}
             if given.name == "peers":
                 sizes["acking"] = given.acking
-            if given.name in ("stores", "lone-row", "failover", "ordinary"):
+            if given.name in ("stores", "lone-row", "failover", "ordinary", "kafka-backlog"):
                 sizes["only"] = given.only
             if given.name in ("steady", "steady-setups"):
                 sizes |= {"only": given.only, "seconds": given.seconds}
@@ -100,4 +102,5 @@ def flags() -> argparse.ArgumentParser:
     parser.add_argument("--rounds", type=int, default=3, help="all, and comparisons: how often each runs")
     parser.add_argument("--keys", type=int, help="large-state, moving-state: how many keys")
     parser.add_argument("--budget-mb", type=int, help="the same: topology.state.memory.mb")
+    parser.add_argument("--rows", type=int, help="kafka-backlog: how many rows")
     return parser

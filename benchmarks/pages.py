@@ -27,6 +27,15 @@ README_TABLE = """With Python objects as state, and overlapping windows (lower i
 |---|---|---|---|---|
 """
 README_METHOD = "Measured on two shared cores."  # follows that table
+README_STEADY = re.compile(r"(\| median delay, share of a core \|.*\n\|-.*\n)(?:\|.*\n)+")
+README_STEADY_FORMS = {
+    "stream": "**rainband**, exactly once",
+    "quix-exactly-once": "Quix Streams, exactly once",
+    "stream-at-least-once": "**rainband**, at least once",
+    "quix": "Quix Streams, at least once",
+    "bytewax": "bytewax, at least once",
+    "pathway": "Pathway, at least once",
+}
 
 
 def page(template: str, results: Mapping[str, Any]) -> str:
@@ -49,7 +58,9 @@ def page(template: str, results: Mapping[str, Any]) -> str:
 
 
 def readme(text: str, results: Mapping[str, Any]) -> str:
-    """The README, with the table of ordinary Python once that has been measured."""
+    """The README, with the tables of steady rates and of ordinary Python once those have been measured."""
+    if "steady" in results:
+        text = README_STEADY.sub(lambda table: table[1] + steady_rows(results["steady"]["forms"]), text)
     if "ordinary" not in results:
         return text
     costs, rows = results["ordinary"], []
@@ -60,6 +71,15 @@ def readme(text: str, results: Mapping[str, Any]) -> str:
         rows.append(f"| {label} | {' | '.join(cells.values())} |")
     before, after = text.split(README_METHOD)
     return before.partition(README_TABLE)[0] + README_TABLE + "\n".join(rows) + "\n\n" + README_METHOD + after
+
+
+def steady_rows(forms: Mapping[str, Any]) -> str:
+    rows = []
+    for form, label in README_STEADY_FORMS.items():
+        idle, *rates = forms[form]["by_rate"].values()
+        cells = [f"{rate['p50_ms']:,.0f} ms, {rate['cpu_percent']:.0f}%" for rate in rates]
+        rows.append(f"| {label} | {idle['cpu_percent']:.1f}% | {' | '.join(cells)} |\n")
+    return "".join(rows)
 
 
 def table_of_runs(runs: Mapping[str, Any]) -> str:

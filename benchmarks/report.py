@@ -24,6 +24,7 @@ README = DOCS.with_name("README.md")
 RUN = {
     "steady": "steady",
     "setups": "steady-setups",
+    "backlog": "kafka-backlog",
     "pace": "pace",
     "everyday": "everyday",
     "ordinary": "ordinary",
@@ -48,10 +49,11 @@ RUN = {
 }
 
 
-def measure_all(rounds: int, only: str) -> int:
+def measure_all(rounds: int, only: str, seconds: float | None = None) -> int:
     """Measure the results that `only` names, or all, and write the page. Returns 1 if one failed.
 
-    The other results stay. `runs` says for each result when, where and with which build it was measured.
+    The other results stay. `runs` says for each result when, where and with which build it was measured. `seconds`
+    is passed on to the benchmarks that have measuring windows.
     """
     names = only.split(",") if only else list(RUN)
     if unknown := [name for name in names if name not in RUN]:
@@ -60,10 +62,12 @@ def measure_all(rounds: int, only: str) -> int:
     results = json.loads(RESULTS.read_text()) if RESULTS.exists() else {"runs": {}}
     failed = []
     for name in names:
-        run = {"command": RUN[name], **machine(), "rounds": rounds, "was_idle": is_idle()}
+        has_windows = name in ("steady", "setups") or RUN[name] in BENCHMARKS
+        command = f"{RUN[name]} --seconds {seconds:g}" if seconds and has_windows else RUN[name]
+        run = {"command": command, **machine(), "rounds": rounds, "was_idle": is_idle()}
         began = time.monotonic()
         try:
-            results[name], results["runs"][name] = measure(RUN[name].split(), rounds), run
+            results[name], results["runs"][name] = measure(command.split(), rounds), run
         except subprocess.CalledProcessError:
             failed.append(name)
         print(f"{name}: {'failed after ' * (name in failed)}{time.monotonic() - began:.0f} s", file=sys.stderr)

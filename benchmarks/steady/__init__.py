@@ -2,5 +2,5 @@
 
 The Kafka job keeps a running total for each customer. Each `on_*.py` is that job as a program with the arguments
 SERVERS SOURCE_TOPIC RESULT_TOPIC, and runs until it is stopped. `postgres.py` mirrors a table on two workers.
-`setups.py` runs the Kafka job with more tasks, and with shared state.
+`setups.py` runs the Kafka job with more tasks, and with shared state, and `backlog.py` runs it on a backlog.
 """

@@ -1,15 +1,21 @@
-"""The running total from Kafka to Kafka. The result of an order is the first committed total that includes it."""
+"""The running total from Kafka to Kafka. The result of an order is the first committed total that includes it.
+
+The benchmark shares two cores with the job and the broker, so it must stay light. Its producer batches as any other
+does by default. A delay begins when the broker has stored the order, so the time in the producer's queue is left out.
+"""
 
 from __future__ import annotations
 
-import json
 import shutil
 import tempfile
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import closing
 from pathlib import Path
 
 from confluent_kafka import Consumer, Producer, TopicPartition
+from msgspec import Struct
+from msgspec.json import Decoder
 from servers.kafka import KafkaBroker
 
 from benchmarks.peers.processes import Group, cpu_seconds
@@ -17,6 +23,20 @@ from benchmarks.results import WrongCount
 from benchmarks.steady.traffic import Figures, Traffic
 
 CUSTOMERS, PARTITIONS, CENTS = 1000, 4, 250
+
+
+class Order(Struct, gc=False):
+    id: int
+
+
+class Total(Struct, gc=False):
+    customer: str
+    cents: int
+    diff: int = 1  # Pathway retracts the old total first
+
+
+decode_order = Decoder(Order).decode
+decode_total = Decoder(Total).decode
 
 
 class Orders(Traffic):
@@ -27,8 +47,9 @@ class Orders(Traffic):
 
     def __init__(self, servers: str, source: str, results: str) -> None:
         super().__init__()
+        self.servers = servers
         self.source = source
-        self.producer = Producer({"bootstrap.servers": servers, "linger.ms": 1, "log_level": 0})
+        self.producer = Producer({"bootstrap.servers": servers, "log_level": 0})
         reading = {"group.id": "check", "isolation.level": "read_committed", "enable.auto.commit": False}
         self.consumer = Consumer({"bootstrap.servers": servers, "fetch.wait.max.ms": 5, **reading})
         self.consumer.assign([TopicPartition(results, 0, 0)])
@@ -41,6 +62,20 @@ class Orders(Traffic):
             self.producer.produce(self.source, f'{{"id":{row},"customer":"{customer}","cents":{CENTS}}}', customer)
         self.producer.poll(0)
 
+    def stored_at(self, rows: range) -> list[float]:
+        """Reads the broker's timestamps from the topic, after the rate has been measured."""
+        settings = {"group.id": "times", "enable.auto.commit": False, "fetch.wait.max.ms": 10, "log_level": 0}
+        since_ms = int(self.sent_at[rows.start] * 1000)
+        times: dict[int, float] = {}
+        with closing(Consumer({"bootstrap.servers": self.servers, **settings})) as consumer:
+            starts = [TopicPartition(self.source, number, since_ms) for number in range(self.partitions)]
+            consumer.assign(consumer.offsets_for_times(starts, 30))
+            while len(times) < len(rows):
+                for message in consumer.consume(10_000, 0.02):
+                    if not message.error() and (row := decode_order(message.value()).id) in rows:
+                        times[row] = (message.timestamp()[1] + 0.5) / 1000  # which is cut to whole milliseconds
+        return [times[row] for row in rows]
+
     def receive(self) -> list[int]:
         return self.read_topic(0.1)
 
@@ -50,10 +85,10 @@ class Orders(Traffic):
         for message in [first, *self.consumer.consume(10_000, 0)] if first else []:
             if message.error():
                 continue
-            total = json.loads(message.value())
-            if total.get("diff") == -1:  # Pathway retracts the old total first
+            total = decode_total(message.value())
+            if total.diff == -1:
                 continue
-            customer, (orders, rest) = int(total["customer"][1:]), divmod(total["cents"], CENTS)
+            customer, (orders, rest) = int(total.customer[1:]), divmod(total.cents, CENTS)
             if rest or customer + CUSTOMERS * (orders - 1) >= len(self.sent_at):
                 self.wrong.append(total)
             elif orders > self.counted[customer]:
@@ -77,7 +112,7 @@ def run(
     source, results = [f"{name}-{home.name}".replace("_", "-") for name in ("orders", "totals")]
     broker.create_topic(results, 1)
     orders = traffic(broker.servers, source, results)
-    broker.create_topic(source, orders.partitions)
+    broker.create_topic(source, orders.partitions, {"message.timestamp.type": "LogAppendTime"})
     job = Group([*before, broker.servers, source, results, *after], home / "log", env=environment, cwd=home)
     try:
         figures = orders.measure(lambda: cpu_seconds([job.pid], descendants=True), seconds)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import statistics
 import sys
 import tempfile
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -28,6 +28,7 @@ GUARANTEES = {
     "quix-exactly-once": EXACT,
     "bytewax": EARLY,
     "pathway": EARLY,
+    "loop": "none",
     "postgres": EXACT,
     "postgres-at-least-once": EARLY,
 }
@@ -38,14 +39,19 @@ PEERS = {
 }
 
 
-def run_on_kafka(broker: KafkaBroker, form: str, seconds: float) -> Figures:
+def run_on_kafka(
+    broker: KafkaBroker, form: str, seconds: float, traffic: Callable[[str, str, str], kafka.Orders] = kafka.Orders
+) -> Figures:
     engine, guarantee = form.partition("-")[0], GUARANTEES[form]
     if engine in PEERS:
         program = f"on_{engine}.py"
         after = [guarantee] if engine == "quix" else []
-        return kafka.run(broker, program, [str(python_with(*PEERS[engine])), program], after, seconds)
+        return kafka.run(broker, program, [str(python_with(*PEERS[engine])), program], after, seconds, traffic)
+    if engine == "loop":
+        return kafka.run(broker, "on_loop.py", [sys.executable, "on_loop.py"], [], seconds, traffic)
     local = [sys.executable, "-P", "-m", "rainband", "local", f"on_rainband.py:{engine}", "--state", "state"]
-    return kafka.run(broker, "on_rainband.py", [*local, "-c", f"topology.sink.delivery={guarantee}", "--"], [], seconds)
+    command = [*local, "-c", f"topology.sink.delivery={guarantee}", "--"]
+    return kafka.run(broker, "on_rainband.py", command, [], seconds, traffic)
 
 
 @contextmanager

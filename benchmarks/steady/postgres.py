@@ -30,7 +30,7 @@ class Inserts(Traffic):
 
     def receive(self) -> list[int]:
         time.sleep(TICK_S)
-        while self.first_missing in self.delays:
+        while self.first_missing in self.arrived_at:
             self.first_missing += 1
         return [row for (row,) in self.reader.execute("SELECT id FROM copies WHERE id >= %s", (self.first_missing,))]
 
