@@ -98,3 +98,12 @@ def test_each_lone_row_gets_its_total(case: str) -> None:
     marks: list[str] = []
     lone_row.run(lone_row.CASES[case], lambda: marks.append("start"), lambda: marks.append("stop"))  # or WrongCount
     assert marks == ["start", "stop"]
+
+
+@long
+@pytest.mark.parametrize("arguments", ["steady --seconds 0.5", "kafka-backlog --rows 5000"])
+def test_the_running_total_beside_a_bare_loop(arguments: str) -> None:
+    argv = [sys.executable, "-m", "benchmarks", *arguments.split(), "--only", "stream,loop", "--rounds", "1", "--json"]
+    done = subprocess.run(argv, cwd=ROOT, capture_output=True, text=True, timeout=600, check=False)
+    assert done.returncode == 0, done.stderr  # it checks each total
+    assert set(json.loads(done.stdout)["forms"]) == {"stream", "loop"}

@@ -1,6 +1,8 @@
 """KafkaSink against a real broker."""
 
 import json
+import signal
+from collections import Counter
 from itertools import count
 from random import Random
 from uuid import uuid4
@@ -13,11 +15,22 @@ from hypothesis import given, settings
 
 from kit.registry import Registry
 from kit.sinks import BATCHES, SLOW_FAULTS_S, Colour, prepared, reads_back, tuples, write_values, writing
-from rainband import Batch, FailTuple, RainbandError, ReliableSpout, TopologyBuilder, Tuple, complete_topology
+from rainband import (
+    Batch,
+    FailTuple,
+    LocalCluster,
+    RainbandError,
+    ReliableSpout,
+    TopologyBuilder,
+    Tuple,
+    complete_topology,
+)
 from rainband.error_kinds import SERVICE, outage_kind_of
 from rainband.formats import Avro, Raw
 from rainband.sinks import KafkaSink
 from rainband.sinks.kafka.transactions import TopicWriter
+from rainband.sources import KafkaSpout
+from rainband.streams import StreamBuilder
 from rainband.testing import check_sink
 from rainband.topology.batches import GENERATION_SPAN
 
@@ -236,3 +249,41 @@ def test_each_topic_has_its_own_subject_in_the_registry(broker):
             assert write("n to k h", [[7, topic.name, "k", "h"] for topic in (second, first, second)]) == {}
         assert [each["subject"] for each in registry.schemas] == [f"{second.name}-value", f"{first.name}-value"]
     assert [message.value() for message in second.read()] == [b"\0\0\0\0\1\x0e"] * 2
+
+
+def test_a_live_total_gives_each_update_once_although_rows_are_refused_and_the_broker_freezes(broker):
+    orders, totals = Topic(broker), Topic(broker)
+    builder = StreamBuilder("totals", config={"topology.sink.delivery": "at-least-once"})
+    stream = builder.source(KafkaSpout(orders.name, servers=broker.servers, outputs=["user", "cents"]))
+    sink = totals.sink(key=["user"], settings={"message.max.bytes": 2000})
+    stream.key_by("user").sum("cents").to("totals", sink, fields=["user", "cents"])
+    producer = Producer({**orders.client, "linger.ms": 0})
+    expected, sums = [], Counter()
+
+    def send(user, cents):
+        producer.produce(orders.name, json.dumps({"user": user, "cents": cents}))
+
+    def send_good_rows(values):
+        for cents in values:
+            user = f"u{len(expected) % 3}"
+            send(user, cents)
+            sums[user] += cents
+            expected.append((user, sums[user]))
+
+    with LocalCluster(check_values="sample") as cluster:
+        running = cluster.submit(builder.create_topology())
+        send_good_rows(range(20))
+        running.wait_until(lambda _: totals.rows() == expected, 60)
+        for user, cents in [("x" * 3000, 1), ("u0", None), ("u1", "text")]:
+            send(user, cents)
+            send_good_rows([1, 0.5, 2])
+        producer.flush()
+        broker.process.send_signal(signal.SIGSTOP)
+        try:
+            send_good_rows(range(100))
+            cluster.pause(1)  # longer than the sink's lease
+            assert running.statistics().workers_running
+        finally:
+            broker.process.send_signal(signal.SIGCONT)
+        running.wait_until(lambda now: now.dead_letters == 3 and len(totals.rows()) >= len(expected), 60)
+    assert totals.rows() == expected
