@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from copy import copy
-from functools import cached_property
+from functools import cached_property, partial
 from operator import itemgetter
 from os import PathLike
 from typing import Any, TypedDict, Unpack
@@ -16,6 +16,7 @@ from rainband.tables.asking import Asker
 from rainband.tables.cache import CACHE_ROWS, CACHE_S, Cache, check_limits
 from rainband.tables.contract import ServerTable, TableUnavailable
 from rainband.tables.functions import FunctionTable
+from rainband.topology.failure_hooks import Hook, hook_methods
 from rainband.topology.limits import CallLimits, Cost, Rate
 from rainband.topology.retry_policy import RetryPolicy
 
@@ -194,6 +195,24 @@ class EnrichBolt(StatefulBolt, operator=EnrichOperator):
     def match(self, tup: Tuple, row: Any, /) -> None:
         """Override this and `outputs` to emit other fields. `row` is None if the table has no row for the key."""
         self.emit([self._key_of(tup), dict(zip(tup.fields, tup.values, strict=True)), row])
+
+    def _with_table_hooks(self, hooks: tuple[Hook, ...]) -> tuple[Hook, ...]:
+        """Add the table's `after_failure` to the bolt's hooks."""
+        if hook_methods(self.table):
+            hooks = (self._repair_table, *hooks)
+        return tuple([partial(self._call_hook, hook) for hook in hooks])
+
+    def _repair_table(self, error: Exception) -> object:
+        table = self._table.function if isinstance(self._table, FunctionTable) else self._table
+        return hook_methods(table)[0](error)
+
+    def _call_hook(self, hook: Hook, error: Exception) -> object:
+        """A hook gets the error that the user's function has raised. It is awaited on that function's asyncio loop."""
+        if not isinstance(self._table, FunctionTable):
+            return hook(error)
+        if isinstance(error, TableUnavailable) and isinstance(error.__cause__, Exception):
+            error = error.__cause__
+        return self._table._result(hook(error))
 
     def _elements_and_keys(self, tups: list[Tuple]) -> tuple[list[Any], list[Any]]:
         return tups, list(map(self._key_of, tups))

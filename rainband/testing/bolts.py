@@ -246,7 +246,7 @@ def run_ticks(cluster: LocalCluster, running: LocalRunning, times: int) -> None:
         for wiring in wirings_of(engine, topology_id):
             for bolt in wiring.local_bolts.values():
                 if bolt.component == BOLT:
-                    bolt.runner.tick(bolt.instance)
+                    bolt.tick()
 
     for _ in range(times):
         cluster.do(once)

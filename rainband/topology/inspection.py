@@ -25,6 +25,7 @@ from rainband.topology.components import (
     overrides,
 )
 from rainband.topology.event_times import field_of
+from rainband.topology.failure_hooks import failure_hooks
 from rainband.topology.state import declarations_of
 
 RETURNLESS = ("execute", "execute_batch", "next_tuple")
@@ -71,6 +72,9 @@ def problems_of(component: Component) -> list[str]:
     for name in callbacks:
         found += _problems_of_callback(component, name)
     found += _problems_of_settings(component, callbacks)
+    if isinstance(component, components.Bolt) and not is_async(component):
+        if any(map(inspect.iscoroutinefunction, failure_hooks(component))):
+            found.append("after_failure() is async, but the calls are not: define it with def")
     return found
 
 

@@ -7,6 +7,7 @@ There is one `BoltTask`, without subclasses. `factory.py` gives it a processor, 
       TaskStats               stats.py          counters, latency, hot keys
       RateLimiter             limiter.py        pauses for rate limits
       OpenCalls               open_calls.py     calls off the loop, if it makes any
+      Recovery                recovery.py       wraps the callbacks, if the user has defined `after_failure`
       Processor               processor.py      one of the following
 
     Plain-, Manual- and BatchProcessor          stateless.py: in a stateless topology, spouts replay what fails
@@ -24,4 +25,5 @@ There is one `BoltTask`, without subclasses. `factory.py` gives it a processor, 
 
 A new feature is a part, never a subclass. Parts on the path of each tuple are compiled, concrete classes, so reading
 their fields is only a pointer load. `adding.py` and `merging.py` pre-aggregate without a call per row.
+`late_replays.py` keeps a replay from using up a dead letter that is late.
 """

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any
 
 from rainband.topology.components import Sink
@@ -18,6 +19,7 @@ class StagingSinkProcessor(SinkProcessor):
     def __init__(self, transaction: Transaction, sink: Sink, setup: SinkSetup, publish_s: float) -> None:
         SinkProcessor.__init__(self, transaction, sink, setup)
         self.sink = sink
+        self.publish: Callable[[], Any] = sink.publish_staged
         self.publish_s = publish_s
         self.has_staged = True  # a predecessor may have
         self.publish_at = AT_ONCE
@@ -58,7 +60,7 @@ class StagingSinkProcessor(SinkProcessor):
     def next_call(self) -> OffLoopCall:
         if self.task.run_queue.now < self.publish_at:
             return SinkProcessor.next_call(self)
-        return OffLoopCall(self, self.sink.publish_staged, self.emitter.component, "publish_staged")
+        return OffLoopCall(self, self.publish, self.emitter.component, "publish_staged")
 
     def settle(self, call: OffLoopCall) -> None:
         if call.callback == WRITE:

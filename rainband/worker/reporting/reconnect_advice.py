@@ -1,0 +1,33 @@
+"""Names `after_failure` in the advice of a task that may be stuck on a broken connection."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from rainband.error_kinds import SERVICE
+from rainband.records.heartbeats import TaskCount
+from rainband.worker.failures.outage import OUTAGE_ROWS
+from rainband.worker.tasks.local_task import LocalBolt
+
+RECONNECT = "If a connection has broken, reopen it in after_failure(error) of the bolt or step."
+
+
+def with_reconnect_advice(count: TaskCount, bolt: LocalBolt) -> TaskCount:
+    """Add the advice if the task is in an outage, and runs user code that has no such hook."""
+    if bolt.recovery is not None or count.refused or bolt.context.metrics.outage or not runs_user_code(bolt):
+        return count
+    retries = bolt.runner.status().retries
+    # With only a few keys, too few rows fail to count as an outage.
+    if count.outage_kind == SERVICE or (retries is not None and retries.queue.outage_kind == SERVICE):
+        return replace(count, advice=f"{RECONNECT} {count.advice}".strip())
+    # Without state, only the spouts know of an outage. Health shows the advice while many rows fail.
+    if count.outage or (not bolt.context.plan.has_state and count.errors >= OUTAGE_ROWS):
+        return replace(count, advice=f"{count.advice} {RECONNECT}".strip())
+    return count
+
+
+def runs_user_code(bolt: LocalBolt) -> bool:
+    """Built-in sinks and tables reconnect by themselves."""
+    is_lookup = hasattr(type(bolt.instance), "_with_table_hooks")
+    module = type(bolt.instance.table if is_lookup else bolt.instance).__module__
+    return module.startswith("rainband.streams.") or not module.startswith("rainband.")
