@@ -27,8 +27,10 @@ SHOWN = 100
 @click.argument("name")
 @click.option("--late", is_flag=True, help="List the late rows instead.")
 @click.option("--component", metavar="NAME", help="Only the dead letters of this component.")
-@click.option("--limit", type=click.IntRange(0), help=f"List only the oldest (default: {SHOWN}, with --json all).")
+@click.option("--limit", type=click.IntRange(0), help="List only this many, starting with the oldest.")
+@click.option("--newest", is_flag=True, help=f"List only the newest ones: {SHOWN}, or --limit.")
 @click.option("--replay", is_flag=True, help="Replay the dead letters to their component, once.")
+@click.option("--out-of-order", is_flag=True, help="With --replay: let in_order bolts process late rows at once.")
 @click.option("--yes", "-y", is_flag=True, help="Do not ask before replaying into a keyed sink or a window.")
 @options.cluster_options
 @options.json_option
@@ -38,7 +40,9 @@ def dead_letters_command(
     late: bool,
     component: str | None,
     limit: int | None,
+    newest: bool,
     replay: bool,
+    out_of_order: bool,
     yes: bool,
     client: Client,
     as_json: bool,
@@ -46,25 +50,31 @@ def dead_letters_command(
 ) -> int:
     """List the dead letters of topology NAME that no bolt subscribes to, oldest first.
 
-    Deploy a fix with submit --replace, then use --replay. A row that fails again becomes a new dead letter. The exit
-    code is 1 if any could not be replayed.
+    By default, it lists the newest 100, and with --json all.
+
+    Deploy a fix with submit --replace, then use --replay. A row that fails again becomes a new dead letter. One that is
+    late for its component stays a dead letter. The exit code is 1 if any could not be replayed.
     """
     if replay and late:
         raise UsageError("late rows cannot be replayed, because their time has passed", "Export them with --json")
-    if replay and limit is not None:
-        raise UsageError("--limit is only for listing", "To replay fewer dead letters, use --component")
+    if replay and (limit is not None or newest):
+        option = "--newest" if newest else "--limit"
+        raise UsageError(f"{option} is only for listing", "To replay fewer dead letters, use --component")
+    if out_of_order and not replay:
+        raise UsageError("--out-of-order is only for a replay", "Add --replay")
     running = client.topology(name)
     if replay:
-        return replay_letters(running, component, yes, as_json)
-    found = running.dead_letters(
-        late=late, component=component, limit=SHOWN if limit is None and not as_json else limit
-    )
+        return replay_letters(running, component, yes, as_json, out_of_order)
+    if limit is None and (newest or not as_json):
+        limit = SHOWN
+        newest = True
+    found = running.dead_letters(late=late, component=component, limit=limit, newest=newest)
     if as_json:
         print_json(found)
     else:
         advice = advice_for_all(running, component) if late else []
         replayed_to = [one.component for one in running.statistics().components.values() if one.got_replays]
-        print_text("\n".join([*lines(found, name, late, replayed_to), *advice]))
+        print_text("\n".join([*lines(found, name, late, replayed_to, newest), *advice]))
     return 0
 
 
@@ -77,11 +87,12 @@ def advice_for_all(running: Running, component: str | None) -> list[str]:
     ]
 
 
-def replay_letters(running: Running, component: str | None, yes: bool, as_json: bool) -> int:
+def replay_letters(running: Running, component: str | None, yes: bool, as_json: bool, out_of_order: bool) -> int:
     """Replay, and ask first if old rows could be late or replace newer ones. Returns the exit code."""
     chosen = [one for name, one in running.statistics().components.items() if component in (None, name)]
     warnings = []
-    if late_for := sorted({name for one in chosen for name in one.replays_late_for}):
+    # A row that is late for its own component stays a dead letter, so only the bolts below it need a warning.
+    if late_for := sorted({name for one in chosen for name in one.replays_late_for if name != one.component}):
         names = ", ".join(map(repr, late_for))
         warnings.append(
             f"rows whose time has passed will be late for {names}. "
@@ -92,24 +103,28 @@ def replay_letters(running: Running, component: str | None, yes: bool, as_json: 
             print_text("nothing was replayed")
             return 0
     try:
-        done = running.replay_dead_letters(component=component, force=yes)
+        done = running.replay_dead_letters(component=component, force=yes, out_of_order=out_of_order)
     except NeedsConsent as question:
         if as_json or not sys.stdin.isatty():
             raise
         if not click.confirm(f"The {question.message}. Replay them?"):
             print_text("nothing was replayed")
             return 0
-        done = running.replay_dead_letters(component=component, force=True)
+        done = running.replay_dead_letters(component=component, force=True, out_of_order=out_of_order)
     if as_json:
-        print_json({"replayed": done.replayed, "left": done.left, "reasons": done.reasons, "warnings": warnings})
+        counts = {"replayed": done.replayed, "left": done.left, "late": done.late}
+        print_json({**counts, "reasons": done.reasons, "warnings": warnings})
     else:
-        left = f"; {done.left:,} could not be replayed and remain stored:" if done.left else ""
+        late = f", {done.late:,} of them because they are late" if done.late else ""
+        left = f"; {done.left:,} could not be replayed and remain stored{late}:" if done.left else ""
         summary = f"{counted(done.replayed, 'dead letter')} replayed{left}"
         print_text("\n    ".join([summary, *map(one_line, done.reasons)]))
     return 1 if done.left else 0
 
 
-def lines(found: StoredLetters, name: str, late: bool, replayed_to: Container[str] = ()) -> Iterator[str]:
+def lines(
+    found: StoredLetters, name: str, late: bool, replayed_to: Container[str] = (), newest: bool = False
+) -> Iterator[str]:
     """The lines of text for people. How late a row was says nothing at a component that letters were `replayed_to`."""
     for letter in found.letters:
         needed_s = None if letter.component in replayed_to else letter.lateness_needed_s
@@ -121,7 +136,8 @@ def lines(found: StoredLetters, name: str, late: bool, replayed_to: Container[st
             yield f"    state: {one_line(pairs(letter.state))}"
     parts = [f"{counted(found.kept, 'late row' if late else 'dead letter')} stored"]
     if len(found.letters) < found.kept:
-        parts.append(f"the oldest {len(found.letters):,} are shown (see --limit and --json)")
+        which = "newest" if newest else "oldest"
+        parts.append(f"the {which} {len(found.letters):,} are shown (see --limit and --json)")
     if found.evicted:
         parts.append(f"{counted(found.evicted, 'older row')} evicted (see topology.dead.letters.max.bytes)")
     if found.kept and not late:

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import heapq
 import secrets
 from collections import Counter
 from collections.abc import Callable, Iterable
+from operator import attrgetter
+
+from msgspec.structs import replace
 
 from rainband.errors import NeedsConsent, NotReached, UsageError, did_you_mean
 from rainband.records.letters import (
@@ -43,22 +47,32 @@ class LetterClient:
         self.component = component
         self.silent: set[str] = set()
 
-    def stored(self, late: bool, limit: int | None) -> StoredLetters:
+    def stored(self, late: bool, limit: int | None, newest: bool = False) -> StoredLetters:
+        """Up to `limit` of the oldest letters, or of the `newest`. Either way, the oldest of them comes first."""
+        newest = newest and bool(limit)
         letters: list[StoredLetter] = []
         count = PAGE if limit is None else min(limit, PAGE)
-        pages = self._pages(late, "", count)
+        pages = self._pages(late, "", count, newest)
+        if limit and any(page.newest != newest for page in pages):  # an earlier release only pages forward
+            everything = self.stored(late, None)
+            return replace(everything, letters=everything.letters[-limit:])
         kept = self._kept(pages)
         while True:
             # Beyond the end of one worker's page, its letters would be missing.
-            end = min([page.letters[-1].id for page in pages if page.has_more and page.letters], default=None)
-            found = [letter for page in pages for letter in page.letters if end is None or letter.id <= end]
-            letters += sorted(found, key=lambda letter: letter.id)
+            ends = [page.letters[-1].id for page in pages if page.has_more and page.letters]
+            end = (max if newest else min)(ends, default=None)
+            for letter in heapq.merge(*[page.letters for page in pages], key=attrgetter("id"), reverse=newest):
+                letters.append(letter)
+                if letter.id == end:
+                    break
             if end is None or (limit is not None and len(letters) >= limit):
-                silent = tuple(sorted(self.silent))
-                return StoredLetters(tuple(letters[:limit]), kept.total(), self.statistics().evicted, silent)
-            pages = self._pages(late, end, count)
+                chosen = tuple(letters[:limit])[:: -1 if newest else 1]
+                return StoredLetters(chosen, kept.total(), self.statistics().evicted, tuple(sorted(self.silent)))
+            pages = self._pages(late, end, count, newest)
 
-    def replay(self, force: bool, now: Callable[[], float], started_over_at: float = 0.0) -> Replayed:
+    def replay(
+        self, force: bool, now: Callable[[], float], started_over_at: float = 0.0, out_of_order: bool = False
+    ) -> Replayed:
         name, pages = self.plan.name, self._pages(False, "", 0)
         if len(pages) < workers_of(self.statistics()):
             raise NotReached(f"{name}: not all workers have responded", "Wait until they are all running")
@@ -74,7 +88,7 @@ class LetterClient:
         saved: dict[tuple[object, str], int] = {}  # the letters replayed for good, also by workers that have ended
         while True:
             at_first = self.generation()
-            answers = self.ask(ReplayLetters(secrets.token_hex(16), replay, self.component))
+            answers = self.ask(ReplayLetters(secrets.token_hex(16), replay, self.component, out_of_order))
             found = {(at_first, worker): one for worker, one in answers.items() if isinstance(one, ReplayProgress)}
             # A rebalance or a deploy may change the workers at any time. Their successors begin with what is left.
             at_last, is_same = self.statistics(), self.generation() == at_first
@@ -89,7 +103,7 @@ class LetterClient:
                 replayed, left = sum(saved.values()), sum([one.left for one in done])
                 if at_first != began_in:  # workers that have ended could not say what their last checkpoint saved
                     replayed = max(replayed, kept.total() - left)
-                return Replayed(replayed, left, reasons)
+                return Replayed(replayed, left, reasons, sum([one.late for one in done]))
             if before < 0 or waiting < before or not is_settled:
                 until = now() + STUCK_S + float(str(self.plan.config.get("topology.checkpoint.interval.secs", 0)))
             elif now() > until:
@@ -101,8 +115,8 @@ class LetterClient:
         summary = self.summary()
         return summary.topology_id, summary.assignment.generation if summary.assignment is not None else 0
 
-    def _pages(self, late: bool, after: str, count: int) -> list[LettersFound]:
-        answers = self.ask(AskLetters(secrets.token_hex(16), late, self.component, after, count))
+    def _pages(self, late: bool, after: str, count: int, newest: bool = False) -> list[LettersFound]:
+        answers = self.ask(AskLetters(secrets.token_hex(16), late, self.component, after, count, newest))
         if not answers:
             name = self.plan.name
             fix = f"They are not lost. Wait until the workers are running, or see: rainband errors {name}"

@@ -451,18 +451,28 @@ class Running:
         showing = Showing(as_json, masked)
         return StateReader(self._control, self._clock.now, self._pause, self.name, component, showing, timeout_s)
 
-    def dead_letters(self, late: bool = False, component: str | None = None, limit: int | None = None) -> StoredLetters:
-        """The stored dead letters, or the `late` rows, oldest first. Rows that a bolt subscribes to are not stored."""
-        return self._letters(component).stored(late, check_whole_number("limit", limit))
+    def dead_letters(
+        self, late: bool = False, component: str | None = None, limit: int | None = None, *, newest: bool = False
+    ) -> StoredLetters:
+        """The stored dead letters, or the `late` rows, oldest first. Rows that a bolt subscribes to are not stored.
 
-    def replay_dead_letters(self, component: str | None = None, force: bool = False) -> Replayed:
+        `limit` selects the oldest ones or, with `newest`, the newest ones.
+        """
+        return self._letters(component).stored(late, check_whole_number("limit", limit), bool(newest))
+
+    def replay_dead_letters(
+        self, component: str | None = None, force: bool = False, *, out_of_order: bool = False
+    ) -> Replayed:
         """Replay each stored dead letter to its component, once. Returns when the replay is durable.
+
+        A row that is late for its component stays a dead letter. With `out_of_order`, an `in_order` bolt processes such
+        rows at once instead.
 
         Unless you pass `force`, this raises NeedsConsent if the rows would reach a keyed sink, where they could
         overwrite newer ones, or if some of them predate a deploy that re-read the sources.
         """
         started_over_at = self._call(GetVersions(self.name), Versions).started_over_at
-        return self._letters(component).replay(force, self._clock.now, started_over_at)
+        return self._letters(component).replay(force, self._clock.now, started_over_at, bool(out_of_order))
 
     def _letters(self, component: str | None) -> LetterClient:
         def ask(question: Question) -> dict[str, Answer]:

@@ -9,7 +9,7 @@ cost of a tuple depends on its matches, and not on how many tuples wait.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from math import inf, isinf, ulp
 from typing import Any, Final
 
@@ -108,6 +108,9 @@ class JoinOperator(Operator):
     def due_at(self, time: float) -> float:
         """When to remove a tuple that finds no match after `time`. If nobody hears of it, many share one timer."""
         return time if self.is_outer or isinf(time) else max(time, (time // SWEEP_S + 1.0) * SWEEP_S)
+
+    def _is_late(self, tup: Tuple, watermark: float, stored: Callable[[str, Any], Any]) -> bool:
+        return tup.time < watermark
 
     def receive(self, tup: Tuple) -> None:
         scope, time = self.scope, tup.time

@@ -32,9 +32,10 @@ class StoredLetter(Record, frozen=True):
 
 
 class StoredLetters(Record, frozen=True):
-    """The oldest `letters` of the `kept` ones. `evicted` dead letters and late rows had to make room for newer ones.
+    """The oldest or the newest `letters` of the `kept` ones, in either case oldest first.
 
-    The letters of `silent` workers (`host:port`) are missing.
+    `evicted` dead letters and late rows had to make room for newer ones. The letters of `silent` workers (`host:port`)
+    are missing.
     """
 
     letters: tuple[StoredLetter, ...] = ()
@@ -44,21 +45,29 @@ class StoredLetters(Record, frozen=True):
 
 
 class Replayed(Record, frozen=True):
-    """How many dead letters were `replayed`, and how many are `left` in the store, for these `reasons`."""
+    """How many dead letters were `replayed`, and how many are `left` in the store, for these `reasons`.
+
+    Of those that are left, `late` ones are behind the watermark of their component.
+    """
 
     replayed: int = 0
     left: int = 0
     reasons: tuple[str, ...] = ()
+    late: int = 0
 
 
 class AskLetters(Record, frozen=True, tag="ask_letters"):
-    """Asks for the first `count` letters `after` an id, of one component or of all. The answer is a LettersFound."""
+    """Asks for the first `count` letters `after` an id, of one component or of all. The answer is a LettersFound.
+
+    With `newest`, the order is reversed, so they are the newest ones before that id.
+    """
 
     token: Token
     late: bool = False
     component: str = ""
     after: str = ""
     count: int = 0
+    newest: bool = False
 
 
 class LettersFound(Record, frozen=True, tag="letters_found"):
@@ -68,6 +77,7 @@ class LettersFound(Record, frozen=True, tag="letters_found"):
     letters: tuple[StoredLetter, ...] = ()
     has_more: bool = False
     kept: dict[str, int] = {}
+    newest: bool = False  # as in the question, unless a daemon of an earlier release has ignored that
 
 
 class ReplayLetters(Record, frozen=True, tag="replay_letters"):
@@ -79,6 +89,7 @@ class ReplayLetters(Record, frozen=True, tag="replay_letters"):
     token: Token
     replay: Token
     component: str = ""
+    out_of_order: bool = False
 
 
 class ReplayProgress(Record, frozen=True, tag="replay_progress"):

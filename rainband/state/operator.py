@@ -105,6 +105,13 @@ class Operator:
         """Called when `receive` has failed permanently. Return the tuple to store in the dead letter and to replay."""
         return tup
 
+    def _is_late(self, tup: Tuple, watermark: float, stored: Callable[[str, Any], Any]) -> bool:
+        """Whether `receive` would call `send_late` at this watermark. A replay then leaves the dead letter in place.
+
+        It runs outside of a call, so it reads the state of the tuple's key with `stored(name, default)`.
+        """
+        return False
+
     def give_up(self, at: float, name: Any) -> dict[str, Any]:
         """Called when `on_timer` has failed permanently.
 

@@ -10,7 +10,7 @@ result of the elements of each key and pane.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from functools import reduce
 from math import inf
 from typing import Any, Final
@@ -127,6 +127,10 @@ class PaneOperator(Operator):
         if panes.window_end <= clock < inf:
             panes.move_to(clock)
         return panes.window_start > self.start or clock == inf
+
+    def _is_late(self, tup: Tuple, watermark: float, stored: Callable[[str, Any], Any]) -> bool:
+        spans = self.bolt.window.spans(tup.time)
+        return len(spans) > 0 and bool(spans[-1][1] <= watermark)
 
     def send_late(self, tup: Tuple) -> None:
         self.scope.send_late(tup, f"its window has ended, and the watermark is already at {self.scope.clock:.15g}")

@@ -110,7 +110,12 @@ def _log_level(view: ClusterView, asked: Question) -> WorkerLogLevels:
 
 def _dead_letters(view: ClusterView, asked: Question) -> StoredLetters:
     wanted: WantedLetters = asked.given
-    return view.running(asked.name).dead_letters(wanted.late, wanted.component, wanted.limit)
+    return view.running(asked.name).dead_letters(wanted.late, wanted.component, wanted.limit, newest=wanted.newest)
+
+
+def _replay(view: ClusterView, asked: Question) -> Replayed:
+    order: ReplayOrder = asked.given
+    return view.running(asked.name).replay_dead_letters(order.component, order.force, out_of_order=order.out_of_order)
 
 
 STORM: dict[str, Callable[[ClusterView, Question], object]] = {
@@ -249,7 +254,7 @@ ENDPOINTS = (
         f"{NAMED}/dead-letters/replay",
         "Replay its stored dead letters",
         Replayed,
-        lambda view, asked: view.running(asked.name).replay_dead_letters(asked.given.component, asked.given.force),
+        _replay,
         ReplayOrder,
         Role.OPERATE,
     ),

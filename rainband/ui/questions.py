@@ -52,11 +52,12 @@ class WantedTuples(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class WantedLetters(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The oldest `limit` dead letters, or `late` rows, of one component or of all."""
+    """The oldest or the `newest` `limit` dead letters, or `late` rows, of one component or of all."""
 
     late: bool = False
     component: str | None = None
     limit: Annotated[int, msgspec.Meta(ge=0, le=100_000)] = 100
+    newest: bool = False
 
 
 class RollbackOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -79,10 +80,14 @@ class RollbackTrial(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class ReplayOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The dead letters of one component, or of all. With `force`, even if they may replace newer rows in a sink."""
+    """The dead letters of one component, or of all. With `force`, even if they may replace newer rows in a sink.
+
+    With `out_of_order`, an `in_order` bolt processes rows that are late for it, which otherwise stay dead letters.
+    """
 
     component: str | None = None
     force: bool = False
+    out_of_order: bool = False
 
 
 class ProfileSeconds(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

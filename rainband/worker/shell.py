@@ -127,6 +127,7 @@ class WorkerShell:
         self.beat_at = now + self.beat_s * (BUSY_SHARE if self.idle_beats < FAST_IDLE_BEATS else 1.0)
         self.has_worked = False
         self.worker.state_answers.forget_unused(now)
+        self.worker.letter_answers.forget_unused(now)
         self.send_heartbeat(now)
 
     def stop_at_once(self, now: float) -> None:

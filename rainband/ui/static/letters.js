@@ -11,7 +11,7 @@ const CHARACTERS = 2000; // of one value
 
 export class LettersPage {
   constructor({ name, part }, draw) {
-    Object.assign(this, { name, part, draw, title: `${name}: dead letters`, component: "", asked: null, done: "" });
+    Object.assign(this, { name, part, draw, title: `${name}: dead letters`, component: "", asked: null, done: "", newest: true, outOfOrder: false });
     this.stream = new Stream(name, draw);
   }
 
@@ -21,7 +21,7 @@ export class LettersPage {
 
   /** The letters that the page is set to. They are not polled, because a list that moves cannot be read. */
   letters(late) {
-    const body = { late, limit: SHOWN, ...(this.component && { component: this.component }) };
+    const body = { late, limit: SHOWN, newest: this.newest, ...(this.component && { component: this.component }) };
     if (JSON.stringify(this.list?.body) !== JSON.stringify(body)) {
       this.list = new Requested(`${this.stream.path}/dead-letters`, this.draw, body);
       this.list.request();
@@ -35,13 +35,16 @@ export class LettersPage {
     const { found, failed, busy } = this.letters(late);
     const kind = (text, isLate) => h("a", { href: lettersOf(this.name, isLate), "aria-current": isLate === late && "page" }, text);
     const choose = (event) => { this.component = event.target.value; this.draw(); };
+    const sort = (event) => { this.newest = event.target.value === "newest"; this.draw(); };
+    const sorted = (letters) => (this.newest ? [...letters].reverse() : letters);
     return h("article", null, h("header", { class: "title" }, h("h1", { tabindex: -1 }, this.name), tabs(this.name, "letters")),
       h("div", { class: "seek" }, h("nav", { class: "tabs", "aria-label": "Kind of rows" }, kind("Dead letters", false), kind("Late rows", true)),
         h("label", null, "Component ", h("select", { onchange: choose }, h("option", { value: "" }, "all"), Object.keys(now?.components ?? {}).map((name) => h("option", { key: name, value: name }, labelOf(now.labels, name))))),
+        h("label", null, "Order ", h("select", { name: "order", onchange: sort }, h("option", { value: "newest" }, "newest first"), h("option", { value: "oldest" }, "oldest first"))),
         h("button", { type: "button", disabled: busy, onclick: () => this.list.request() }, "Refresh"),
         !late && h("button", { type: "button", class: "replay", disabled: !found?.kept, onclick: () => this.ask({}) }, "Replay")),
       failed && problem(failed), this.done && !late && h("p", { key: "done", class: "advice", role: "status" }, this.done), late && now && latenessAdvice(now),
-      found && [h("p", { class: "none" }, factsOf(found, now, late)), h("ol", { class: "letters" }, found.letters.map((one) => letter(this.name, one, now?.components[one.component]?.got_replays, now?.labels)))],
+      found && [h("p", { class: "none" }, factsOf(found, now, late, this.newest)), h("ol", { class: "letters" }, sorted(found.letters).map((one) => letter(this.name, one, now?.components[one.component]?.got_replays, now?.labels)))],
       this.asked && this.dialog(found));
   }
 
@@ -53,12 +56,15 @@ export class LettersPage {
   dialog(found) {
     const { warning, failed, busy } = this.asked;
     const chosen = Object.values(this.stream.now?.components ?? {}).filter((one) => !this.component || one.component === this.component);
-    const lateFor = [...new Set(chosen.flatMap((one) => one.replays_late_for))];
+    const lateFor = [...new Set(chosen.flatMap((one) => one.replays_late_for.filter((name) => name !== one.component)))];
+    const mayBeLate = chosen.some((one) => one.replays_late_for.includes(one.component));
     return h("dialog", { key: "replay", ref: (element) => element.showModal(), onclose: () => this.ask(null), "aria-label": "Replay dead letters" },
       h("h2", null, `Replay ${count(found?.kept ?? 0, "dead letter")}`),
       h("p", null, "Each row is sent once to the component that dead-lettered it. Deploy your fix first: a row that fails again becomes a new dead letter."),
       lateFor.length > 0 && h("p", { class: "advice" }, words(`Rows behind the watermark will be late for ${lateFor.map((name) => `\`${name}\``).join(", ")}. They are then stored as late rows, which cannot be replayed.`, null, null, this.stream.now.labels)),
-      h("p", { class: "facts" }, "In a terminal: ", h("code", null, `rainband dead-letters ${this.name}${this.component && ` --component ${this.component}`} --replay`)),
+      mayBeLate && h("label", { class: "choice" }, h("input", { type: "checkbox", name: "out-of-order", checked: this.outOfOrder, disabled: !!busy, onchange: () => { this.outOfOrder = !this.outOfOrder; this.draw(); } }),
+        h("span", null, h("strong", null, "Process late rows out of order"), h("small", null, "Only for bolts with in_order. Otherwise, a row that is late for its component stays a dead letter."))),
+      h("p", { class: "facts" }, "In a terminal: ", h("code", null, `rainband dead-letters ${this.name}${this.component && ` --component ${this.component}`} --replay${this.outOfOrder ? " --out-of-order" : ""}`)),
       failed ? problem(failed) : warning && problem({ message: warning, fix: "" }),
       h("footer", null, h("button", { type: "button", onclick: () => this.ask(null) }, "Cancel"),
         h("button", { type: "button", class: warning ? "sure danger" : "sure", disabled: busy, onclick: () => this.replay(!!warning) }, warning ? "Replay anyway" : "Replay")));
@@ -67,8 +73,8 @@ export class LettersPage {
   async replay(force) {
     this.ask({ ...this.asked, busy: true });
     try {
-      const { replayed, left } = await tell(`${this.stream.path}/dead-letters/replay`, { force, ...(this.component && { component: this.component }) });
-      this.done = `${count(replayed, "dead letter")} replayed${left ? `, ${number(left)} left` : ""}.`;
+      const { replayed, left, reasons } = await tell(`${this.stream.path}/dead-letters/replay`, { force, out_of_order: this.outOfOrder, ...(this.component && { component: this.component }) });
+      this.done = `${count(replayed, "dead letter")} replayed${left ? `, ${number(left)} left: ${reasons.join("; ")}` : ""}.`;
       this.ask(null);
       this.list.request();
     } catch (error) {
@@ -78,10 +84,10 @@ export class LettersPage {
   }
 }
 
-function factsOf({ letters, kept, silent }, now, late) {
+function factsOf({ letters, kept, silent }, now, late, newest) {
   const total = now && (late ? now.late : now.dead_letters);
   return [`${count(kept, late ? "late row" : "dead letter")} stored${total > kept ? `, out of ${number(total)}` : ""}.`,
-    letters.length < kept && `The oldest ${number(letters.length)} are shown.`, now?.evicted > 0 && `The store filled up and evicted ${count(now.evicted, "row")}.`,
+    letters.length < kept && `The ${newest ? "newest" : "oldest"} ${number(letters.length)} are shown.`, now?.evicted > 0 && `The store filled up and evicted ${count(now.evicted, "row")}.`,
     silent.length > 0 && `No response from ${silent.join(", ")}.`].filter(Boolean).join(" ");
 }
 

@@ -14,6 +14,7 @@ from rainband.records.letters import Replayed, ReplayLetters, ReplayProgress
 from rainband.topology.plan import PARTIAL_FIELDS
 from rainband.topology.streams import DEAD_LETTERS
 from rainband.topology.tuples import make_tuple
+from rainband.worker.bolts.late_replays import TooLate, give_to_bolt_if_late
 from rainband.worker.flow.spout_turns import time_of
 from rainband.worker.letters.fitting import input_for, row_for
 from rainband.worker.letters.kept import KeptLetter, decode_letter
@@ -40,6 +41,7 @@ class Replay:
     noted: set[int] = field(default_factory=set)
     replayed: int = 0
     left: int = 0
+    late: int = 0
     reasons: list[str] = field(default_factory=list)
     versions: dict[int, int] = field(default_factory=dict)
 
@@ -63,10 +65,10 @@ class LetterReplays:
                 bolt = self.wiring.runners.get(task)
                 if bolt is not None and len(bolt.inbox) > bolt.inbox_room + AT_ONCE:
                     break
-                self.attempt(replay, tasks[task], decode_letter(data))
+                self.attempt(replay, tasks[task], decode_letter(data), question.out_of_order)
             replay.waiting.popleft()
         is_saved = all(self.has_saved(task, at) for task, at in replay.versions.items() if task in tasks)
-        done = Replayed(replay.replayed, replay.left, tuple(replay.reasons))
+        done = Replayed(replay.replayed, replay.left, tuple(replay.reasons), replay.late)
         return ReplayProgress(question.token, done, len(replay.waiting), is_saved)
 
     def note_letters(self, replay: Replay, component: str) -> None:
@@ -82,13 +84,15 @@ class LetterReplays:
         )
         replay.noted = set(self.wiring.tasks)
 
-    def attempt(self, replay: Replay, local_task: LocalTask, kept: KeptLetter) -> None:
+    def attempt(self, replay: Replay, local_task: LocalTask, kept: KeptLetter, out_of_order: bool) -> None:
         self.wiring.run_queue.current_task[0] = local_task.task
         try:
-            self.replay(local_task, kept)
+            self.replay(local_task, kept, out_of_order)
         except Exception as error:  # also from user code
             replay.left += 1
-            reason = f"{kept.component}: {describe_error(error).removeprefix('Refused: ')}"
+            replay.late += isinstance(error, TooLate)
+            why = str(error) if isinstance(error, TooLate) else describe_error(error).removeprefix("Refused: ")
+            reason = f"{kept.component}: {why}"
             if reason not in replay.reasons and len(replay.reasons) < REASONS_MAX:
                 replay.reasons.append(reason)
         else:
@@ -107,7 +111,7 @@ class LetterReplays:
                 "processed them. Make those idempotent, or add a sink or state, so that only the failed bolt gets them"
             )
 
-    def replay(self, local_task: LocalTask, kept: KeptLetter) -> None:
+    def replay(self, local_task: LocalTask, kept: KeptLetter, out_of_order: bool) -> None:
         """Raises if the letter cannot be replayed. Then it stays."""
         if kept.component != local_task.component:
             raise Refused("the topology no longer has this component")
@@ -135,7 +139,8 @@ class LetterReplays:
             source = self.wiring.source(number, self.wiring.plan.tasks[subscription.component][0])
             time = ((kept.at if letter.time is None else letter.time),) * source.timed
             tups = [make_tuple((*row, *time), source, None) for row in rows_of(local_task, letter, fields)]
-            bolt.runner.take_back(tups, self.watermarks.hold_back(local_task.task))
+            if not give_to_bolt_if_late(bolt.runner, tups, out_of_order):
+                bolt.runner.take_back(tups, self.watermarks.hold_back(local_task.task))
         local_task.letters.remove(kept.id)
 
     def send(self, local_task: LocalTask, letter: Letter, watermarks: WorkerWatermarks) -> None:
@@ -170,7 +175,9 @@ class LetterReplays:
         source = wiring.source(number, wiring.plan.tasks[streams[number].component][0])
         time = (kept_at if letter.time is None else letter.time,) * source.timed
         tup = make_tuple((*letter.values, *time), source, None)
-        wiring.local_bolts[local_task.task].runner.take_back([tup], watermarks.hold_back(local_task.task))
+        task = wiring.local_bolts[local_task.task].runner
+        if not give_to_bolt_if_late(task, [tup], out_of_order=False):
+            task.take_back([tup], watermarks.hold_back(local_task.task))
 
     def has_saved(self, task: int, version: int) -> bool:
         """Whether a crash would no longer bring back the letters that were replayed up to this version of the store."""

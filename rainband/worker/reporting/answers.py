@@ -9,7 +9,6 @@ from rainband.records.letters import AskLetters, ReplayLetters
 from rainband.records.probes import AskProbe
 from rainband.records.questions import Answer, AskPending, AskSinkRows, AskTuples
 from rainband.records.states import AskStates
-from rainband.worker.reporting.letter_answers import answer_letters
 from rainband.worker.reporting.trace import pending_rows
 
 if TYPE_CHECKING:
@@ -24,7 +23,7 @@ def answer_to(question: object, worker: Worker, now: float) -> Answer | None:
         return worker.state_answers.answer(question, now)
     is_restored = worker.state is WorkerState.RUNNING
     if isinstance(question, AskLetters) and is_restored:
-        return answer_letters(worker.wiring.tasks.values(), question, worker.plan, worker.config["topology.tap.mask"])
+        return worker.letter_answers.answer(question, worker.plan, worker.config["topology.tap.mask"], now)
     if isinstance(question, ReplayLetters) and is_restored:
         return worker.replays.answer(question)
     if isinstance(question, AskProbe) and is_restored:

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-import heapq
+from bisect import bisect_left, bisect_right
 from collections import Counter
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass
 from typing import Any
 
 import msgspec
@@ -21,28 +22,75 @@ from rainband.worker.tasks.local_task import LocalTask
 
 ANSWER_BYTES = 512 << 10  # the answers of all workers of a host share one heartbeat
 SHOWN_MAX = 100_000  # characters of one value
+KEPT_S = 60.0  # a listing, after its last page
 
 
-def answer_letters(
-    tasks: Iterable[LocalTask], question: AskLetters, plan: Plan, masked: Collection[str]
-) -> LettersFound:
-    """The next page of letters. Only the first page counts them all."""
-    stored = [
-        (letter_id, local_task.task, data)
-        for local_task in tasks
-        for letter_id, data in local_task.letters.kept[LATE if question.late else DEAD_LETTERS].items()
-        if letter_id > question.after
-        and (not question.component or decode_letter(data).concerns(question.component))
-    ]
-    letters: list[StoredLetter] = []
-    room = ANSWER_BYTES
-    for _, task, data in heapq.nsmallest(question.count, stored):
-        letters.append(shown(decode_letter(data), task, plan, masked))
-        room -= len(msgspec.msgpack.encode(letters[-1]))
-        if room < 0:
-            break
-    kept = Counter([] if question.after else [decode_letter(data).component for _, _, data in stored])
-    return LettersFound(question.token, tuple(letters), len(letters) < len(stored), dict(kept))
+@dataclass
+class Listing:
+    """The sorted ids of the letters that these `tasks` had when a client asked for the first page."""
+
+    ids: list[str]
+    tasks: frozenset[int]
+    used_at: float = 0.0
+
+
+class LetterAnswers:
+    """Answers page by page. It keeps a `Listing` between pages, so that listing all letters takes linear time."""
+
+    def __init__(self, tasks: Mapping[int, LocalTask]) -> None:
+        self.tasks = tasks
+        self.listings: dict[tuple[str, str], Listing] = {}  # by kind and component
+
+    def answer(self, question: AskLetters, plan: Plan, masked: Collection[str], now: float) -> LettersFound:
+        """The next page of letters. Only the first page counts them all."""
+        kind = LATE if question.late else DEAD_LETTERS
+        stores = {task: local.letters.kept[kind] for task, local in self.tasks.items() if local.letters.kept[kind]}
+        counts: Counter[str] = Counter()
+        listing = self.listings.get((kind, question.component))
+        if listing is None or not question.after or listing.tasks != self.tasks.keys():
+            ids, counts = sorted_ids(stores.values(), question.component)
+            listing = self.listings[kind, question.component] = Listing(ids, frozenset(self.tasks))
+        listing.used_at = now
+        letters: list[StoredLetter] = []
+        room = ANSWER_BYTES
+        has_more = False
+        for letter_id in ids_after(listing.ids, question.after, question.newest):
+            task = next((task for task, store in stores.items() if letter_id in store), None)
+            if task is None:  # it has been replayed or evicted since the first page
+                continue
+            has_more = room < 0 or len(letters) >= question.count
+            if has_more:
+                break
+            letters.append(shown(decode_letter(stores[task][letter_id]), task, plan, masked))
+            room -= len(msgspec.msgpack.encode(letters[-1]))
+        kept = {} if question.after else dict(counts)
+        return LettersFound(question.token, tuple(letters), has_more, kept, question.newest)
+
+    def forget_unused(self, now: float) -> None:
+        """Free the memory of listings that have ended."""
+        self.listings = {name: listing for name, listing in self.listings.items() if now < listing.used_at + KEPT_S}
+
+
+def sorted_ids(stores: Iterable[Mapping[str, bytes]], component: str) -> tuple[list[str], Counter[str]]:
+    """The ids of the letters of one component, or with '' of all, and their number by component."""
+    ids = []
+    counts: Counter[str] = Counter()
+    for store in stores:
+        for letter_id, data in store.items():
+            letter = decode_letter(data)
+            if not component or letter.concerns(component):
+                ids.append(letter_id)
+                counts[letter.component] += 1
+    return sorted(ids), counts
+
+
+def ids_after(ids: list[str], last: str, newest_first: bool) -> Iterator[str]:
+    """The ids that follow `last` in this direction, or with '' all."""
+    if newest_first:
+        positions = range((bisect_left(ids, last) if last else len(ids)) - 1, -1, -1)
+    else:
+        positions = range(bisect_right(ids, last), len(ids))
+    return map(ids.__getitem__, positions)
 
 
 def shown(kept: KeptLetter, task: int, plan: Plan, masked: Collection[str]) -> StoredLetter:

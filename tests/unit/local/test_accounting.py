@@ -98,7 +98,10 @@ def test_input_equals_results_plus_late_rows_plus_dead_letters(seed):
 
         running = cluster.submit(job.topology(corrected=True), replace=True)
         running.wait_running(120)
-        replayed += running.replay_dead_letters().replayed
+        done = running.replay_dead_letters(out_of_order=True)
+        replayed += done.replayed
         cluster.kill_worker()
         running.wait_running(120)
-        assert [letter for letter in check_accounts(running, replayed) if "nan" not in letter.error.lower()] == []
+        left = [letter for letter in check_accounts(running, replayed) if "nan" not in letter.error.lower()]
+        assert len(left) == done.late
+        assert not any(letter.component.startswith("Ordered") for letter in left)

@@ -1,17 +1,23 @@
 """Dead letters and late rows are stored and replayed, and broken code stops the line."""
 
+import re
+
 import msgspec
 import pytest
+from msgspec.structs import replace
 
 from kit import careless
 from kit.careless import Counting, Delaying, Feed, Joining, Plain, Rows, Store, Windows
-from rainband import LocalCluster, Refused, TopologyBuilder, UsageError
+from rainband import LocalCluster, Refused, TopologyBuilder, UsageError, WindowedBolt
+from rainband.cli import main, options
 from rainband.cli.dead_letters import advice_for_all, lines
 from rainband.cli.stopped_line import StoppedLine
 from rainband.client import letters
 from rainband.records.requests import Rebalance
 from rainband.sources import IterableSpout
+from rainband.windows import Sessions, Sliding, Tumbling
 from rainband.worker.letters import replay as letter_replay
+from rainband.worker.reporting import letter_answers
 
 LIMIT = "topology.dead.letters.max.bytes"
 
@@ -158,6 +164,119 @@ def test_pages_of_several_workers_are_merged(cluster, monkeypatch):
     found = running.dead_letters().letters
     assert sorted(letter.values["id"] for letter in found) == list(range(20))
     assert running.dead_letters(limit=7).letters == found[:7]
+    assert running.dead_letters(limit=7, newest=True).letters == found[-7:]
+    assert running.dead_letters(limit=30, newest=True).letters == found
+
+
+def test_the_newest_letters_are_found_if_the_workers_only_page_forward(cluster, monkeypatch):
+    running = run(cluster, job(careless.Sorting(range(20)), numbered(20)))
+    ask = running._ask_workers
+    monkeypatch.setattr(running, "_ask_workers", lambda asked, *rest: ask(replace(asked, newest=False), *rest))
+    assert [letter.values["id"] for letter in running.dead_letters(limit=2, newest=True).letters] == [18, 19]
+
+
+def test_listing_all_letters_decodes_each_a_fixed_number_of_times(cluster, monkeypatch):
+    monkeypatch.setattr(letters, "PAGE", 2)
+    running = run(cluster, job(careless.Sorting(range(40)), numbered(40)))
+    decoded, decode = [], letter_answers.decode_letter
+    monkeypatch.setattr(letter_answers, "decode_letter", lambda data: decoded.append(data) or decode(data))
+    assert len(running.dead_letters(component="work").letters) == 40
+    assert len(decoded) == 2 * 40
+
+
+@pytest.fixture
+def command(cluster, monkeypatch, capsys):
+    def command(*words):
+        return main.run(["dead-letters", "job", *words]), capsys.readouterr()
+
+    monkeypatch.setattr(options, "connect", lambda *given: cluster)
+    monkeypatch.setattr(cluster, "close", lambda *given, **named: None)
+    return command
+
+
+@pytest.mark.parametrize(
+    ("words", "shown"), [((), [3, 4]), (("--limit", "1"), [0]), (("--limit", "1", "--newest"), [4])]
+)
+def test_the_command_shows_the_newest_letters_by_default(cluster, command, monkeypatch, words, shown):
+    monkeypatch.setattr("rainband.cli.dead_letters.SHOWN", 2)
+    run(cluster, job(careless.Sorting(range(5)), numbered(5)))
+    assert re.findall(r" id=(\d)", command(*words)[1].out) == list(map(str, shown))
+
+
+def live_job(bolt, rows, **options):
+    """One key, and a source that stays open, so that the watermark is just behind its last row."""
+    builder = TopologyBuilder("job", **options)
+    builder.set_spout("rows", Rows(rows, ends=False))
+    builder.set_bolt("work", bolt).fields_grouping("rows", ["key"])
+    builder.set_bolt("store", Store()).shuffle_grouping("work")
+    return builder.create_topology()
+
+
+class InOrder(careless.Ordered):
+    gives_up_on = (ValueError,)
+
+
+@pytest.mark.parametrize("blocking", [False, True])
+def test_a_late_letter_of_an_in_order_bolt_stays_until_it_is_replayed_out_of_order(cluster, command, blocking):
+    cluster.submit(live_job(InOrder([3]), numbered(10)))
+    cluster.advance(2)
+    corrected = InOrder()
+    corrected.blocking = blocking
+    running = cluster.submit(live_job(corrected, numbered(10)), replace=True)
+    running.wait_running(60)
+    before = running.dead_letters().letters
+    code, printed = command("--replay")
+    assert (code, printed.err, running.dead_letters().letters) == (1, "", before)
+    assert "1 of them because they are late" in printed.out
+    assert "pass --out-of-order" in printed.out
+    assert command("--replay", "--out-of-order")[0] == 0
+    cluster.kill_worker()
+    cluster.advance(5)
+    assert (Feed.results(), running.dead_letters().kept, running.statistics().late) == (list(range(8)), 0, 0)
+
+
+def test_rows_are_replayed_out_of_order_after_the_end_of_the_input(cluster):
+    run(cluster, job(InOrder([3]), numbered(10)))
+    running = run(cluster, job(InOrder(), numbered(10)), replace=True)
+    assert running.replay_dead_letters(out_of_order=True).replayed == 1
+    assert (running.wait_drained(60).late, Feed.results()) == (0, list(range(10)))
+
+
+class Adding(careless.Careless, WindowedBolt):
+    gives_up_on = (ValueError,)
+    lateness_s = 0
+
+    def execute(self, tup):
+        self.forward(tup)
+
+    def execute_window(self, window):
+        pass
+
+
+@pytest.mark.parametrize(
+    ("window", "late"),
+    [
+        (Tumbling(10), [1, 2]),
+        (Sliding(30, 10), [1]),
+        (Sessions(8), [1, 2]),
+        (lambda tup: (0, 25 if tup["id"] == 2 else 100), [2]),
+    ],
+    ids=["tumbling", "sliding", "sessions", "chosen"],
+)
+def test_only_letters_whose_windows_have_closed_stay(cluster, window, late):
+    def version(bad):
+        bolt = Adding(bad)
+        bolt.window = window
+        return live_job(bolt, [[n, "ann", "", at] for n, at in enumerate([0.0, 1.0, 15.0, 30.0, 32.0, 35.0])])
+
+    cluster.submit(version([1, 2, 4]))
+    cluster.advance(2)
+    running = cluster.submit(version([]), replace=True)
+    done = running.replay_dead_letters(out_of_order=True)
+    cluster.advance(2)
+    assert (done.replayed, done.late, running.statistics().late) == (3 - len(late), len(late), 0)
+    assert [letter.values["id"] for letter in running.dead_letters().letters] == late
+    assert sorted({*Feed.results()}) == [n for n in range(6) if n not in late]
 
 
 def test_a_subscriber_gets_the_letters_instead_also_of_rows_that_cannot_be_sent(cluster):
@@ -190,11 +309,11 @@ def test_a_broken_callback_is_out_although_others_succeed_and_nothing_is_lost(cl
     assert now.components["store" if kind is Store else "work"].outage.startswith(f"every call to {callback} fails")
     assert now.dead_letters < 10
     running = run(cluster, version(()), replace=True)
-    assert running.replay_dead_letters().replayed == now.dead_letters
-    running.wait_drained(60)
-    late = [letter.values["id"] for letter in running.dead_letters(late=True).letters if "id" in letter.values]
-    assert sorted(Feed.results() + late) == list(range(30))
-    assert kind is Joining or not late
+    done = running.replay_dead_letters()
+    assert (done.replayed + done.late, running.wait_drained(60).late) == (now.dead_letters, 0)
+    left = [letter.values["id"] for letter in running.dead_letters().letters if "id" in letter.values]
+    assert sorted(Feed.results() + left) == list(range(30))
+    assert kind is Joining or not done.left
 
 
 def test_one_good_row_ends_the_outage_of_a_sink(cluster):

@@ -107,8 +107,24 @@ def test_the_advised_lateness_keeps_all_rows(cluster):
     assert after(6, cluster).late == 0
 
 
+class FailsOnce(Bolt):
+    outputs = Rows.outputs
+    max_retries = 0
+    has_failed = False
+
+    def execute(self, tup):
+        if not self.has_failed:
+            self.has_failed = True
+            raise ValueError("not yet")
+        self.emit(tup.values)
+
+
 def test_a_replay_warns_of_late_rows_and_leads_to_no_advice_on_lateness(cluster, monkeypatch, capsys):
-    cluster.submit(job(Rows([1, 3, 50, 60]), Seconds()))
+    builder = TopologyBuilder("job")
+    builder.set_spout("rows", Rows([1, 50, 60]))
+    builder.set_bolt("first", FailsOnce()).shuffle_grouping("rows")
+    builder.set_bolt("bolt", Seconds()).global_grouping("first")
+    cluster.submit(builder.create_topology())
     cluster.advance(3)
     monkeypatch.setattr(options, "connect", lambda *given: cluster)
     monkeypatch.setattr(cluster, "close", lambda *given: None)
