@@ -6,6 +6,7 @@ from collections import deque
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from rainband.state.drafts import Drafts
 from rainband.state.tables import Table, ValueTable
 from rainband.topology.slips import user_classes
 
@@ -41,6 +42,36 @@ class CopyWatch:
         self.since, self.execute_s = now, execute_s
         for table in self.tables:
             table.copy_times.slow_s = 0.0
+        return self.finding
+
+
+class DraftWatch:
+    """The same for an async bolt. Its calls mostly wait, so copying is compared with the time that has passed."""
+
+    def __init__(self, drafts: Mapping[str, Drafts], tasks: int, clock: Callable[[], float]) -> None:
+        self.drafts = list(drafts.values())
+        self.tasks = tasks
+        self.clock = clock
+        self.since = clock()
+        self.execute_s = 0.0
+        self.finding = ""
+
+    def check(self, execute_s: float) -> str:
+        now = self.clock()
+        period_s = now - self.since
+        slowest = max(self.drafts, key=lambda drafts: drafts.copy_s, default=None)
+        if slowest is None or (slowest.copy_s < BUSY_MIN_S and period_s < PERIOD_MAX_S):
+            return self.finding
+        if slowest.copy_s >= max(BUSY_MIN_S, BUSY * period_s / self.tasks):
+            self.finding = (
+                f"`{slowest.table.call.component}` spends much of its time copying its state '{slowest.name}', because "
+                "each async call works on a copy. Keep less per key, or move that state to a step that does not await."
+            )
+        elif execute_s > self.execute_s:
+            self.finding = ""
+        self.since, self.execute_s = now, execute_s
+        for drafts in self.drafts:
+            drafts.copy_s = 0.0
         return self.finding
 
 

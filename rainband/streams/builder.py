@@ -49,6 +49,13 @@ def seconds_field(event_time: object) -> str:
     return event_time if isinstance(event_time, str) else ""
 
 
+def unused_limit(step: Step) -> str:
+    return (
+        f"step '{step.label}': max_in_flight has no effect with blocking=True, where each task makes one call at a "
+        f"time. Pass parallelism={step.max_in_flight} instead, or use an async function"
+    )
+
+
 def feeding_state(components: Sequence[Any]) -> set[str]:
     """The steps whose results reach one of these components that has state, directly or through the others."""
     declared = {one.id: one for one in components}
@@ -262,6 +269,8 @@ class StreamBuilder(TopologyBuilder):
     def add_step(self, step: Step) -> Stream[Any]:
         """Record a step and return its stream. Called by the stream methods."""
         self._steps.append(step)
+        if step.blocking and (step.max_in_flight or 1) > 1 and (text := unused_limit(step)) not in self._warnings_given:
+            self.warn(text)
         return Stream(self, step)
 
     def unused_name(self, name: str) -> str:
@@ -341,6 +350,7 @@ class StreamBuilder(TopologyBuilder):
                 made.name, made.bolt, parallelism, config=made.config, rate=made.rate, cost=made.cost,
                 ordered=made.ordered, **made.reserved,
             )
+            lacks_key = False
             for component, stream in made.inputs:
                 if stream == TRUNCATIONS and isinstance(made.bolt, Lookup):
                     inputs.all_grouping(component, stream=stream)
@@ -352,9 +362,10 @@ class StreamBuilder(TopologyBuilder):
                     inputs.all_grouping(component, stream=stream)
                 elif isinstance(made.bolt, StatefulBolt) and not made.title:
                     inputs.global_grouping(component, stream=stream)
+                    lacks_key = True
                 else:
                     inputs.shuffle_grouping(component, stream=stream)
-            added = builder._components[-1]
+            added = replace(builder._components[-1], lacks_key=lacks_key)
             type_name = made.title or added.type_name
             builder._components[-1] = replace(added, site=made.site, type_name=type_name, keyed_by=made.keyed_by)
         return builder.create_topology()

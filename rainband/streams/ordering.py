@@ -89,18 +89,19 @@ def is_time_window(step: Step) -> bool:
 
 
 def key_function_of(step: Head) -> object:
-    return (step.key_by or step.inputs[0]).function
+    return (step.key_by or step.inputs[0]).key_step.function
 
 
 def has_key_of(step: Step, head: Head) -> bool:
     """Whether the key of `step` includes that of `head`, if it gets the elements that `head` has emitted."""
     function = key_function_of(head)
     fields = head.key if function is None else fields_read_by(function)
-    if isinstance(step, Write):
+    if isinstance(step, Write) and not step.is_keyed:
         keys = [step.key]
     else:
         key_steps = [step.key_by] if isinstance(step, Head) and step.key_by else step.inputs
-        keys = [fields_read_by(key_by.function) for key_by in key_steps if key_by.function is not function]
+        functions = [key_by.key_step.function for key_by in key_steps]
+        keys = [fields_read_by(other) for other in functions if other is not function]
     names_its_key = head.shape.of in (tuple, Windowed, Joined)
     return all((fields and set(fields) <= set(key)) or (names_its_key and "key" in key) for key in keys)
 

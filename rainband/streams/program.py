@@ -30,7 +30,7 @@ class Outlet:
     With an `aggregate`, an element that can be combined for it travels as its partial result, on a stream of its own.
     With `each_row`, only plain numbers do so, and they are not combined.
     With `splits_key`, each part of a key is a field. `notice` is reported once if an element with columns of its own is
-    emitted whole.
+    emitted whole. With a `key_width` of 0 or more, a keyed element is a row, followed by that many parts of its key.
     """
 
     stream: str
@@ -39,6 +39,7 @@ class Outlet:
     aggregate: Any = None
     splits_key: bool = False
     notice: str = ""
+    key_width: int = -1
     each_row: bool = False
 
 

@@ -11,6 +11,7 @@ from rainband import InvalidTopology, Sink, Topology, Tuple, complete_topology
 from rainband.streams.elements import packed, row_of, unpacked
 from rainband.streams.frames import table_of
 from rainband.streams.iterables import ElementSpout
+from rainband.streams.keyed import KeyedStream
 from rainband.streams.steps import Shape, Step, Write, reads_above
 from rainband.streams.stream import Stream
 from rainband.streams.traits import CONSUMES, MAPS
@@ -46,7 +47,9 @@ class Discard(Sink):
         pass
 
 
-def run_stream(stream: Stream[T], sources: Mapping[str, Iterable[Any]] | None = None, **options: Any) -> Results[T]:
+def run_stream(
+    stream: Stream[T] | KeyedStream[Any, T], sources: Mapping[str, Iterable[Any]] | None = None, **options: Any
+) -> Results[T]:
     """Run the steps that produce a stream to completion. Takes the same options as `complete_topology`.
 
     `sources` maps spout names to elements or rows to use in their place. Other branches and sinks are not run.
@@ -55,6 +58,8 @@ def run_stream(stream: Stream[T], sources: Mapping[str, Iterable[Any]] | None = 
     >>> list(run_stream(lengths)), list(run_stream(lengths, {"words": ["drizzle"]}))
     ([4], [7])
     """
+    if isinstance(stream, KeyedStream) and stream._key_by.key_from is not None:
+        stream = stream.values()
     if not isinstance(stream, Stream):
         raise InvalidTopology(f"{stream!r:.80} is not a stream", "After key_by or window, add a step such as count()")
     builder = stream.builder

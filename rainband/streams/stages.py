@@ -90,6 +90,7 @@ def stages_of(steps: Sequence[Step], addressed: Collection[str], components: Col
         stands_alone = isinstance(step, Head) or step.traits.has_own_bolt or len(step.inputs) > 1
         if stage is None or (
             source.method != "branch"
+            and step.key_from is None  # only the keyed bolt knows the key
             and (
                 stands_alone
                 or len(readers[source]) > 1

@@ -16,6 +16,10 @@ def next_state(function: Any, start: Any, state: object, element: object) -> tup
     except Exception as error:
         note_function(error, function, "map_with_state")
         raise
+    return checked_pair(returned)
+
+
+def checked_pair(returned: object) -> tuple[Any, ...]:
     # Not a list, because a state of two items that is returned alone would pass for the pair.
     if type(returned) is not tuple or len(returned) != 2:
         raise TypeError(

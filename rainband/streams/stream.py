@@ -280,7 +280,8 @@ class Stream(Generic[T]):
         otherwise there is a single field, `value`. `delivery` sets `topology.sink.delivery` for this sink:
         "exactly-once" or "at-least-once".
 
-        For sinks, prefer `write`, which also detects the columns of dicts.
+        For a StatefulBolt, call `key_by` first, or pass `key`. For sinks, prefer `write`, which also detects the
+        columns of dicts.
         """
         if delivery is not None and not isinstance(target, Sink | type):
             raise InvalidTopology(f"to({name!r}) was given delivery, but no sink", "Leave it out")

@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+import inspect
+from collections.abc import Callable, Mapping, Sequence
 from copy import deepcopy
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from rainband import InPlaceState, InvalidTopology, State, StatefulBolt
-from rainband.streams.bolts import Steps
+from rainband import InPlaceState, InvalidTopology, State, StatefulBolt, Tuple
+from rainband.streams.aggregates import note_function
+from rainband.streams.bolts import AsyncSteps, Steps
 from rainband.streams.elements import keeps_values
-from rainband.streams.functions import fields_read_by, signature_of
-from rainband.streams.state_operator import InPlaceOperator, StateOperator, next_state
+from rainband.streams.functions import body_of, fields_read_by, needs_loop, signature_of
+from rainband.streams.keyed_steps import AsyncByKeyOperator, check_call_options
+from rainband.streams.remembering import awaited
+from rainband.streams.state_operator import InPlaceOperator, StateOperator, checked_pair, next_state
 from rainband.streams.steps import Read, Step
 
 if TYPE_CHECKING:
@@ -41,6 +45,38 @@ class MapInPlace(MapWithState, operator=InPlaceOperator):
         self.state = InPlaceState(None, partial(next_state, function, self.start), ttl_s=ttl_s)
 
 
+class AsyncMapWithState(AsyncSteps, MapWithState, operator=AsyncByKeyOperator):
+    """It also has the same state."""
+
+    async def execute(self, tup: Tuple) -> None:
+        state, element = self.state, self.chain.read(tup)
+        try:
+            returned = await awaited(self.function(self.start() if state is None else state, element))
+        except Exception as error:
+            note_function(error, self.function, "map_with_state")
+            raise
+        self.state, result = checked_pair(returned)
+        self.chain.push(result)
+
+
+def stateful_bolt(f: Any, start: Any, ttl_s: float | None, in_place: bool, options: Mapping[str, Any]) -> MapWithState:
+    """The bolt for `map_with_state`. Raises InvalidTopology if the function or the options do not fit."""
+    if not callable(f):
+        raise InvalidTopology(f"map_with_state() was given {f!r:.80}", "Pass a function of (state, element) first")
+    check_takes_state(f)
+    if not needs_loop(f):
+        return (MapInPlace if in_place else MapWithState)(f, start, ttl_s)
+    check_call_options("map_with_state", options)
+    problem = "the function passed to map_with_state() is async"
+    if inspect.isasyncgenfunction(body_of(f)):
+        raise InvalidTopology(f"{problem}, but yields", "Write `return state, results`, and follow it with flat_map")
+    if in_place:
+        raise InvalidTopology(f"{problem}, so it needs a copy of its state", "Leave out in_place, or await in a map")
+    if "keep_answers" in options:
+        raise InvalidTopology(f"{problem}, and its answers depend on its state", "Leave out keep_answers")
+    return AsyncMapWithState(f, start, ttl_s)
+
+
 def check_takes_state(function: Callable[..., Any]) -> None:
     """Raises InvalidTopology unless the function can be called with a state and an element."""
     signature = signature_of(function)
@@ -59,7 +95,7 @@ def key_fields_of(key_by: Step) -> tuple[str, ...]:
 
     Each field of the key stays a field of its own, so that the stored keys are the same with and without a bolt before.
     """
-    names = fields_read_by(key_by.function)
+    names = fields_read_by(key_by.key_step.function)
     return tuple([name if name != "value" else "key.value" for name in names]) or ("key",)
 
 

@@ -65,6 +65,7 @@ class DeclaredComponent:
     has_model_of_stream: bool = False
     ordered: bool = True
     exactly_once_reason: str = ""
+    lacks_key: bool = False  # a StatefulBolt that a stream feeds without a key, so that it is grouped globally
 
 
 @dataclass(frozen=True)

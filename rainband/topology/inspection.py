@@ -27,6 +27,7 @@ from rainband.topology.components import (
 from rainband.topology.event_times import field_of
 from rainband.topology.failure_hooks import failure_hooks
 from rainband.topology.state import declarations_of
+from rainband.topology.stateful import awaits
 
 RETURNLESS = ("execute", "execute_batch", "next_tuple")
 ARGUMENTS = {
@@ -188,6 +189,8 @@ def _problems_of_settings(component: Component, callbacks: list[str]) -> Iterato
 
 def is_async(component: object) -> bool:
     """Whether any callback is `async def`."""
+    if awaits(component):
+        return True
     names = (name for name in callback_names(component) if overrides(component, name))
     return any(inspect.iscoroutinefunction(inspect.unwrap(getattr(component, name))) for name in names)
 

@@ -21,7 +21,9 @@ There is one `BoltTask`, without subclasses. `factory.py` gives it a processor, 
       EventTime               event_time.py     watermarks, and the work that waits for them
       TimerCalls              timer_calls.py    fires, dead-letters and replays timers
       SideInputs              side_inputs.py    optional: side inputs, and timers that are not in event time
-      ThreadCalls             thread_calls.py   optional: runs the callbacks on a thread
+      StatefulCalls           stateful_calls.py optional: makes the calls off the loop, in one of two ways
+        ThreadCalls           thread_calls.py   blocking callbacks, one at a time
+        KeyedCalls            keyed_calls.py    async callbacks, one at a time for each key
 
 A new feature is a part, never a subclass. Parts on the path of each tuple are compiled, concrete classes, so reading
 their fields is only a pointer load. `adding.py` and `merging.py` pre-aggregate without a call per row.

@@ -39,7 +39,7 @@ def make_adder(processor: object, instance: object, stream: str) -> TaskAdder | 
     """None unless the bolt is called for single tuples on the loop, and the stream's only reader combines."""
     if not isinstance(processor, TransactionProcessor):
         return None
-    if processor.callbacks.execute_batch is not None or processor.thread is not None:
+    if processor.callbacks.execute_batch is not None or processor.off_loop is not None:
         return None
     out = processor.emitter.output(stream)
     if out.single is None or out.width != 2:

@@ -45,8 +45,8 @@ class FiredTimer:
 class EventTime:
     """`timer_trees` exists if the bolt waits for its watermark. With `in_order`, tuples wait in `ordered` for it.
 
-    The watermark stands still while a call is open, the bolt `awaits_sides`, or the tree of the tuples that have waited
-    for those, `kept_tree`, is pending.
+    The watermark stands still while a blocking call is open, the bolt `awaits_sides`, or the tree of the tuples that
+    have waited for those, `kept_tree`, is pending.
     """
 
     def __init__(
@@ -65,6 +65,7 @@ class EventTime:
         self.processed_watermark = BEGINNING
         self.last_input = BEGINNING
         self.in_order = in_order
+        self.waits_for_calls = False  # if they block. Async calls are always open in a busy task
         self.ordered: list[tuple[float, int, Tuple]] = []
         self.number = 0
         self.awaits_sides = len(state.waits.sides) > 0 and "sides_are_ready" in state.waits.callbacks
@@ -83,7 +84,7 @@ class EventTime:
     @property
     def has_open_call(self) -> bool:
         calls = self.task.calls
-        return calls is not None and len(calls.open) > 0
+        return calls is not None and self.waits_for_calls and len(calls.open) > 0
 
     def advance(self, watermark: float, last_input: float) -> None:
         self.given_watermark = watermark
@@ -115,7 +116,7 @@ class EventTime:
             return
         self.processed_watermark = self.input_watermark
         # State must not expire before the work that was due has used it. At END the last timers may set others.
-        if self.input_watermark != END and self.retries.is_empty:
+        if self.input_watermark != END and self.retries.is_empty and not self.task.has_unfinished_calls:
             for table in self.state.tables.values():
                 table.expire(self.input_watermark)
 

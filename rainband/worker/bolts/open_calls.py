@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from math import inf
 from typing import Any
 
 from rainband.topology.tuples import Tuple
+from rainband.worker.bolts.key_queues import KeyQueues
 from rainband.worker.bolts.stats import TaskStats
 from rainband.worker.bolts.status import OpenCall, TaskStatus
 from rainband.worker.offloop.call import CallsInFlight, OffLoopCall
@@ -22,6 +24,7 @@ class OpenCalls:
         self.concurrency = concurrency
         self.open: dict[OffLoopCall, None] = {}
         self.unanchored: dict[OffLoopCall, None] = {}
+        self.queues: KeyQueues | None = None  # of an async StatefulBolt
         self.returned_at = 0.0
         self.longest_call_s: float | None = None
         self.end_with_ack = end_with_ack  # so they also last while the bolt only keeps the tuple
@@ -49,14 +52,23 @@ class OpenCalls:
             self.in_flight.calls -= 1
 
     def tuples(self) -> list[Tuple]:
-        return [tup for call in self.open for tup in call.tups]
+        """The tuples of the open calls, and those that wait behind them."""
+        tups = [tup for call in self.open for tup in call.tups]
+        return tups if self.queues is None else tups + self.queues.tuples()
+
+    def count_queued(self) -> int:
+        return 0 if self.queues is None else self.queues.size
+
+    def stalled_since(self) -> float:
+        return inf if self.queues is None else self.queues.stalled_since()
 
     def count_tuples(self, have_begun: bool) -> int:
         return sum([len(call.tups) for call in self.open if (call.began is not None) == have_begun])
 
     def status(self, status: TaskStatus) -> TaskStatus:
         calls = [OpenCall(call.tups, call.began) for call in self.open]
-        return status._replace(calls=calls, returned_at=self.returned_at)
+        waiting = status.waiting + self.count_queued()
+        return status._replace(waiting=waiting, calls=calls, returned_at=self.returned_at)
 
     def report(self, now: float) -> dict[str, Any]:
         calls = [] if self.end_with_ack else [*self.open, *self.unanchored]

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
+from math import inf
 from typing import TYPE_CHECKING, Any
 
 from rainband.acker.tree import Tree
@@ -20,6 +21,7 @@ from rainband.state.rows import ABSENT
 from rainband.topology.tuples import Tuple
 from rainband.worker.bolts.event_time import FiredTimer
 from rainband.worker.bolts.open_calls import OpenCalls
+from rainband.worker.bolts.stateful_calls import StatefulCalls
 from rainband.worker.bolts.timer_calls import ON_TIMER
 from rainband.worker.failures.outage import NO_KEY
 from rainband.worker.failures.retries import EXECUTE, FailedWork
@@ -33,27 +35,37 @@ CANCEL_POLL_S = 0.1
 PAUSE_MIN_S, PAUSE_MAX_S = 0.1, 2.0
 
 
-class ThreadCalls:
+class ThreadCalls(StatefulCalls):
     """Makes one call at a time, which is `open`. It is for the tuples of that call, or else for `timer`.
 
     During an `outage`, which is one of the errors `waits_out`, the task pauses.
     """
 
-    emits = True
-
     def __init__(self, processor: TransactionProcessor, calls: OpenCalls) -> None:
-        self.processor = processor
-        self.task = processor.task
-        self.emitter = processor.emitter
-        self.calls = calls
+        super().__init__(processor, calls)
+        processor.time.waits_for_calls = True
         self.open: OffLoopCall | None = None
         self.timer: FiredTimer | None = None
         self.own_trees: list[Tree] = []
         self.reads: list[tuple[Callable[[], Any], Future[Any]]] = []
-        self.last_start = 0
         self.is_cancelled = False
-        self.outage = ""
         self.pause_s = 0.0
+
+    @property
+    def may_call(self) -> bool:
+        return self.open is None
+
+    def process(self, limit: int) -> int:
+        done = self.processor.run_next(1)
+        self.task.due_at = self.processor.retry_queue.next_at()
+        if self.open is None:
+            return done
+        self.submit()
+        return 0  # it is counted when the call has returned
+
+    def end_turn(self) -> None:
+        if not self.processor.may_call:
+            self.task.due_at = self.task.paused_until if self.open is None else inf
 
     def call_tuples(self, tups: list[Tuple], again: FailedWork | None) -> None:
         callbacks = self.task.callbacks
@@ -156,29 +168,14 @@ class ThreadCalls:
         return error
 
     def unblock(self, key: object, tree: Tree | None) -> None:
-        """Put back the work that has waited behind a retry of `key`. Takes over the caller's hold on `tree`.
-
-        The trees of that work keep the bolts below waiting until everything that is due now is done.
-        """
-        time, sides = self.processor.time, self.processor.sides
-        trees, tups = [] if tree is None else [tree], []
-        while key is not NO_KEY and (work := self.processor.retry_queue.next_blocked(key)) is not NO_KEY:
-            if isinstance(work, FiredTimer):
-                work.timers.put_back(work.key, work.name, work.number)
-                trees.append(work.tree)
-            elif isinstance(work, Tuple) and time.in_order and not (sides and sides.is_side(work)):
-                time.put_in_order(work)
-                trees += [work._anchor] if isinstance(work._anchor, Tree) else []
-            elif isinstance(work, Tuple):
-                tups.append(work)
-        if tups:
-            self.task.input.prepend(tups)
-        if key is not NO_KEY and time.has_due and trees:
-            time.extend_due(trees)
-        elif time.due_tree is not None:  # the call may have cancelled the timers that were left
-            time.end_due()
-        for held in trees:
-            self.task.run_queue.release(held)
+        """Put back the work that has waited behind a retry of `key`. Takes over the caller's hold on `tree`."""
+        if key is not NO_KEY:
+            works = list(iter(partial(self.processor.retry_queue.next_blocked, key), NO_KEY))
+            self.put_back(works, [] if tree is None else [tree])
+            return
+        self.put_back((), [])
+        if tree is not None:
+            self.task.run_queue.release(tree)
 
     # State on disk, which only the loop may read
 

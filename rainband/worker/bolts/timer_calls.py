@@ -36,23 +36,36 @@ class TimerCalls:
     def begin(self, timer: FiredTimer, again: FailedWork | None) -> bool:
         """Returns False if the timer has waited behind a retry that has moved or cancelled it."""
         if not timer.timers.is_current(timer.key, timer.name, timer.number):
-            self.task.stats.other_work += 1
-            if again is not None:
-                self.time.retries.ended(again)
-            self.task.run_queue.release(timer.tree)
+            self.skip(timer, again)
             return False
         self.call.begin(timer.key, timer.time)
         # Remove it before the call, which may set a timer with the same name again.
         timer.timers.cancel(timer.name)
         return True
 
+    def skip(self, timer: FiredTimer, again: FailedWork | None) -> None:
+        """Finish a timer that was moved or cancelled while it waited."""
+        self.task.stats.other_work += 1
+        if again is not None:
+            self.time.retries.ended(again)
+        self.task.run_queue.release(timer.tree)
+
     def invoke(self, timer: FiredTimer) -> object:
+        self.name_callback(timer)
+        return self.call_back(timer)
+
+    def name_callback(self, timer: FiredTimer) -> None:
+        """Each kind of timer can be in an outage by itself."""
+        timers = timer.timers
+        if isinstance(timers, OtherTimers):
+            self.state.scope.callback = timers.callback
+
+    def call_back(self, timer: FiredTimer) -> object:
         timers, waits = timer.timers, self.state.waits
         if not isinstance(timers, OtherTimers):
             on_timer = self.task.callbacks.on_timer
             assert on_timer is not None
             return on_timer(timer.at, timer.name)
-        self.state.scope.callback = timers.callback
         callback = waits.callbacks[timers.callback]
         if timers is waits.checkpoints:
             assert isinstance(timer.name, tuple)
@@ -126,6 +139,13 @@ class TimerCalls:
         self.transaction.send_letter(letter, timer.tree)
         self.task.run_queue.release(timer.tree)
 
+    def set_again(self, key: object, name: object, at: float) -> None:
+        """Replay a timer of an async bolt, whose call cannot be made here. The watermark has passed it already."""
+        if self.time.timers.rows.get((key, name)) is not ABSENT:
+            raise Refused("the key has set this timer again", "Replay the dead letter after that timer has fired")
+        self.time.timers.put((key, name), at)
+        self.task.run_queue.mark_ready(self.task)
+
     def replay(self, letter: Letter) -> None:
         """A window gets its state from the letter. That of a plain timer has stayed with its key."""
         assert letter.timer is not None
@@ -140,6 +160,9 @@ class TimerCalls:
             return
         if on_timer is None or self.time.timer_trees is None or letter.time is None:
             raise Refused("it has no timers or windows any more")
+        if self.task.calls is not None and self.task.calls.queues is not None:
+            self.set_again(key, name, letter.time)
+            return
         self.transaction.emitter.active = True
         self.call.begin(key, letter.time)
         tree = self.time.begin_tree()

@@ -8,6 +8,7 @@ from typing import Any
 
 from rainband.errors import EmitRefused
 from rainband.topology.components import Bolt, Spout
+from rainband.topology.stateful import awaits
 from rainband.topology.tuples import Tuple
 from rainband.worker.flow.emitters import (
     NOT_GIVEN,
@@ -49,7 +50,7 @@ def has_async_callbacks(instance: object) -> bool:
 
 def runs_off_loop(instance: Spout | Bolt) -> bool:
     """Whether the callbacks of this component run off the loop."""
-    return instance.blocking or has_async_callbacks(instance)
+    return instance.blocking or has_async_callbacks(instance) or awaits(instance)
 
 
 class DelayedEmit:

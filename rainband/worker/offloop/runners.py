@@ -24,7 +24,7 @@ from rainband.worker.offloop.loop_watchdog import LoopWatchdog
 
 STACKS_MAX = 10
 CANCEL_S = 2.0
-WORK = ("execute", "execute_batch", "tick", "on_end", "next_tuple", "write")
+WORK = ("execute", "execute_batch", "on_timer", "tick", "on_end", "next_tuple", "write")
 
 
 class CallRunner(Protocol):

@@ -665,6 +665,8 @@ def test_what_is_refused_says_how_to_mend_it() -> None:
         lateness_s = None
 
     class Async(Once):
+        in_order = True
+
         async def execute(self, order: Tuple) -> None: ...  # type: ignore[override]
 
     class Factory(Once):
@@ -695,7 +697,7 @@ def test_what_is_refused_says_how_to_mend_it() -> None:
         run_bolt(NotStateful(), [])
     assert "provides no key" in refused(Once(), "shuffle")
     assert "lateness_s" in refused(NoLateness())
-    assert "must not wait or block" in refused(Async())
+    assert "cannot be combined with async callbacks" in refused(Async())
     assert "State(list())" in refused(Factory())
     assert "items = ListState([]): write ListState()" in refused(ListWithDefault())
     assert "on_timer" in refused(WithTimer())

@@ -46,7 +46,7 @@ def test_the_code_of_a_hint_runs(names, capsys):
         (lambda stream: stream.count, 'Call key_by first, as in stream.key_by("item").count'),
         (lambda stream: stream.fliter, "Did you mean filter?"),
         (lambda stream: stream.key_by("item").stateful_map, "map_with_state(lambda state"),
-        (lambda stream: stream.key_by("item").print, "after a stateful step such as count()"),
+        (lambda stream: stream.key_by("item").filter, "before key_by, or after values()"),
         (lambda stream: stream.window(Tumbling(1)).reduce, "lateness_s=0).aggregate("),
         (lambda stream: stream.map(len, stateful=True), "map_with_state(lambda state"),
         (lambda stream: stream.builder.dataframe, "builder.source(spout)"),

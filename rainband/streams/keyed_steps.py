@@ -1,0 +1,90 @@
+"""The bolts of `KeyedStream.map`, `flat_map` and `debounce`, whose results keep the key of their element."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from sys import float_info
+from typing import Any
+
+from rainband import InvalidTopology, Operator, State, StatefulBolt, Tuple
+from rainband.streams.bolts import AsyncSteps, Steps
+
+AT_END = float_info.max  # only the end of the input moves a watermark past this time
+TIMER = "quiet"
+
+
+def check_call_options(method: str, options: Mapping[str, Any]) -> None:
+    """Raises InvalidTopology for an option of `Stream.map` that calls in order of their key cannot have."""
+    if "side" in options:
+        fix = "Add the side's value to the elements in a map before key_by"
+        raise InvalidTopology(f"{method}() of a keyed stream cannot have side=", fix)
+    if options.get("ordered") is False:
+        fix = "Leave it out, since keys never wait for each other. For no order at all, use map before key_by"
+        raise InvalidTopology(f"{method}() of a keyed stream keeps each key's order, but was given ordered=False", fix)
+
+
+class ByKeyOperator(Operator):
+    """Only passes tuples on to the bolt. With an operator and no state, a deploy can add or remove the step freely."""
+
+    def __init__(self, bolt: Any) -> None:
+        super().__init__(bolt)
+        self.waits = False
+
+    def layout(self) -> dict[str, str]:
+        """A step without state has to tell the bolts before it to keep their results in order."""
+        return {} if self.bolt._keeps_rows else {"order": "by key"}
+
+    def receive(self, tup: Tuple) -> Any:
+        self.bolt.chain.take(tup)
+
+
+class AsyncByKeyOperator(ByKeyOperator):
+    async def receive(self, tup: Tuple) -> Any:  # type: ignore[override]
+        await self.bolt.execute(tup)
+
+
+class KeyedSteps(Steps, StatefulBolt, operator=ByKeyOperator):
+    _keeps_rows = False
+
+
+class AsyncKeyedSteps(AsyncSteps, StatefulBolt, operator=AsyncByKeyOperator):
+    _keeps_rows = False
+
+
+class DebounceOperator(Operator):
+    """A waiting element has a real timer, a timer for the end of the input, and a hold, so that it never gets late."""
+
+    def __init__(self, bolt: Any) -> None:
+        super().__init__(bolt)
+        self.waits = False  # for the watermark, so it needs no lateness
+
+    def receive(self, tup: Tuple) -> None:
+        scope = self.scope
+        self.bolt.last = tup
+        scope.set_real_timer(scope.now() + self.bolt.quiet_s, TIMER)
+        scope.set_timer_before(AT_END, TIMER)
+        scope.hold(TIMER, tup.time)
+
+    def on_timer(self, at: float, name: Any) -> None:
+        scope, tup = self.scope, self.bolt.last
+        del self.bolt.last
+        scope.cancel_real_timer(TIMER)
+        scope.cancel_timer(TIMER)
+        scope.release(TIMER)
+        if tup is not None:  # or a dead-lettered timer is replayed after a newer element was emitted
+            scope.time = tup.time
+            self.bolt.chain.take(tup)
+
+    def on_real_timer(self, at: float, name: Any) -> None:
+        self.on_timer(at, name)
+
+    def give_up(self, at: float, name: Any) -> dict[str, Any]:
+        self.scope.cancel_real_timer(TIMER)
+        return super().give_up(at, name)
+
+
+class Debounce(Steps, StatefulBolt, operator=DebounceOperator):
+    last = State[Tuple | None](None)
+
+    def __init__(self, quiet_s: float) -> None:
+        self.quiet_s = quiet_s
