@@ -128,7 +128,7 @@ class Recovery:
         processor = self.task.processor
         is_inline = not runs_off_loop(self.bolt)
         switches: list[Any] = [self.task.emitter] if is_inline else []  # off the loop, CURRENT_CALL decides
-        if isinstance(processor, TransactionProcessor) and (is_inline or processor.thread is not None):
+        if isinstance(processor, TransactionProcessor) and (is_inline or processor.time.waits_for_calls):
             switches = [processor.emitter, processor.emitter.call]
         active = [switch for switch in switches if switch.active]
         for switch in active:

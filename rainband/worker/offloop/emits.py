@@ -45,12 +45,12 @@ CALLBACKS = (
 
 
 def has_async_callbacks(instance: object) -> bool:
-    return any(inspect.iscoroutinefunction(getattr(instance, name, None)) for name in CALLBACKS)
+    return awaits(instance) or any(inspect.iscoroutinefunction(getattr(instance, name, None)) for name in CALLBACKS)
 
 
 def runs_off_loop(instance: Spout | Bolt) -> bool:
     """Whether the callbacks of this component run off the loop."""
-    return instance.blocking or has_async_callbacks(instance) or awaits(instance)
+    return instance.blocking or has_async_callbacks(instance)
 
 
 class DelayedEmit:

@@ -121,6 +121,14 @@ class BlockingStateful(Stateful):
     blocking = True
 
 
+class AsyncStateful(AsyncConnected, StatefulBolt):
+    seen = State(0)
+
+    async def execute(self, tup):
+        self.seen += 1
+        await self.use(tup["n"])
+
+
 class WaitingOut(BlockingStateful):
     waits_out = (Exception,)
 
@@ -199,7 +207,7 @@ def check_survives_a_restart(cluster, source, topology):
 
 
 STATELESS = [Plain, Blocking, Batches, Async]
-STATEFUL = [Stateful, BlockingStateful, WaitingOut, Timers, Writer, BlockingWriter, AsyncWriter, Staging]
+STATEFUL = [Stateful, BlockingStateful, AsyncStateful, WaitingOut, Timers, Writer, BlockingWriter, AsyncWriter, Staging]
 
 
 @pytest.mark.slow
