@@ -4,12 +4,14 @@ docs/reference/stored-data.md describes the files. The protocol is in worker/che
 
     snapshot                     collects the state of one worker's tasks at one moment
     files, pieces                the records of a state file, and their frames and checksums
+    formats                      which format number a worker's part gets
     file_chain                   which files a checkpoint writes, and which ones it keeps
     storage                      stores the files on the host, or in an object store
     run_folder                   the manifests beside those files, for a restore
     going_back                   which tables are rewritten or suspect after a return to older state
     verification                 checks files before they are handed over
     parts, positions             read a worker's part of a checkpoint, and the positions of spouts
+    edited_lists                 rebuilds the long lists that a part has as edits
     salvage, losses              values that cannot be unpickled
     converted_keys               what follows if a source now converts fields that were text
     class_changes, equal_keys    what follows if new code has changed a stored class

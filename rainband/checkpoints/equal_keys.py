@@ -17,12 +17,13 @@ from typing import Any
 
 from rainband.checkpoints.files import SalvagedRows, SavedRows
 from rainband.checkpoints.mapping import NOWHERE, StateMapping
-from rainband.checkpoints.parts import part_records
+from rainband.checkpoints.parts import stored_records
 from rainband.errors import StoreError
 from rainband.records.checkpoints import Checkpoint
 from rainband.state import pickles
 from rainband.state.fingerprints import is_fixed_module
 from rainband.state.keys import TIMER_PARTS
+from rainband.state.list_edits import is_edited
 
 MAKERS = ("member", "flags", "build", "blank", "fill")
 
@@ -91,7 +92,7 @@ def check_keys(
     keys, read = EqualKeys(has_class_keys), lru_cache(1)(read)
     skipped = () if has_class_keys else checked  # the two keys may be in different files
     for part in savepoint.parts:
-        both = part_records(part, read, skipped), part_records(part, read, skipped, loads_as_stored)
+        both = stored_records(part, read, skipped), stored_records(part, read, skipped, loads_as_stored)
         for loaded, stored in zip(*both, strict=True):
             name, table = mapping.old.component_of[loaded[0]], loaded[1]
             if table in mapping.old.components[name].states and mapping.state(name, table) != NOWHERE:
@@ -121,7 +122,9 @@ class EqualKeys:
             if isinstance(loaded[2], SalvagedRows) and loaded[2].error_in(row[0]):
                 continue  # the row is left out, and its key may not even be hashable
             at = (place, loaded[1], row[0])
-            self.found.pop(at, None)
+            keeps_earlier_items = len(row) > 1 and is_edited(row[1]) and row[1][2] > 0
+            if not keeps_earlier_items:
+                self.found.pop(at, None)
             which = self._equal_to(at, stored_row[0], is_deleted=len(row) == 1) if self._has_class_keys else ""
             if which := which or next(merged_entries(row[1:2], stored_row[1:2], set()), ""):
                 self.found[at] = which

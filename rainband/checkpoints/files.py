@@ -50,9 +50,10 @@ WHOLE: Final = frozenset((INPUTS, UNREAD, ORDERED, WATERMARK, SPOUT, SINK))
 class SalvagedRows(list[Any]):
     """Rows of which some could not be loaded. `error_in(part)` returns why, or None for a part that is whole."""
 
-    def __init__(self, rows: list[Any], error_in: Callable[[object], Exception | None]) -> None:
+    def __init__(self, rows: list[Any], salvage: Salvage) -> None:
         super().__init__(rows)
-        self.error_in = error_in
+        self.salvage = salvage
+        self.error_in = salvage.error_in
 
 
 class StateFiles(Protocol):
@@ -150,7 +151,7 @@ def salvaged(decode: Callable[[Loads], SavedRows], loads: Loads) -> SavedRows:
     except Exception:
         salvage = Salvage()
     task, table, rows = decode(salvage.loads)
-    return task, table, SalvagedRows(rows, salvage.error_in)
+    return task, table, SalvagedRows(rows, salvage)
 
 
 def unpacked(record: Any, loads: Loads) -> SavedRows:

@@ -5,17 +5,28 @@ from __future__ import annotations
 import pickle
 from collections.abc import Callable, Container, Iterator
 
+from rainband.checkpoints.edited_lists import rebuild_lists
 from rainband.checkpoints.files import WHOLE, Loads, SavedRows, decode_block, decode_stored, read_chain
 from rainband.checkpoints.pieces import bodies_in, head_of
-from rainband.records.checkpoints import CheckpointPart, Inherited
+from rainband.records.checkpoints import EDITS_FORMAT, CheckpointPart, Inherited
 from rainband.state.disk.stored import only_groups, rows_in
 from rainband.state.groups import flags_of, unpacked
 
 
 def part_records(
+    part: CheckpointPart, read: Callable[[str], bytes], skipped: Container[str] = ()
+) -> Iterator[SavedRows]:
+    """The records, with each key's newest row last. The rows in `skipped` files may be left out. Raises StoreError."""
+    records = stored_records(part, read, skipped)
+    if part.format < EDITS_FORMAT:
+        return records
+    return rebuild_lists(records, allows_gaps=any(name in skipped for name in part.files))
+
+
+def stored_records(
     part: CheckpointPart, read: Callable[[str], bytes], skipped: Container[str] = (), loads: Loads = pickle.loads
 ) -> Iterator[SavedRows]:
-    """The records, oldest first. The rows in `skipped` files may be left out. Raises StoreError."""
+    """As `part_records`, but in the order of the files, and with the edits of long lists as they are stored."""
     if not part.has_groups:
         yield from read_chain(part.files, read, (), loads)
         return

@@ -16,6 +16,13 @@ OLDEST_FORMAT: Final = 2  # no release has written an earlier one
 STORED_ONCE_FORMAT: Final = 4
 """The same files as in format 3, but sliding windows may share rows, which earlier releases would overlook. Only
 topologies with such windows write it, so all others can return to the release before."""
+EDITS_FORMAT: Final = 5
+"""As format 4, but long lists may be saved as edits, and `top` may keep candidates beside its ranking. A worker writes
+it only once it needs to, and only if the plan allows that."""
+
+# Entries of a layout. They allow format 5, so a topology takes it at a deploy, and never by an upgrade alone.
+SAVES_EDITS: Final = "saves long lists as edits"
+KEEPS_CANDIDATES: Final = "keeps candidates"
 
 # Entries of a window's layout. With the first, its sliding windows share their tuples or PARTIAL_RESULTS.
 STORED_ONCE: Final = "content that is stored once"
@@ -214,7 +221,7 @@ class Checkpoint(Record, frozen=True):
     @property
     def is_readable(self) -> bool:
         """Whether this version of rainband can read the files."""
-        return all(OLDEST_FORMAT <= part.format <= STORED_ONCE_FORMAT for part in self.parts)
+        return all(OLDEST_FORMAT <= part.format <= EDITS_FORMAT for part in self.parts)
 
     @property
     def files(self) -> frozenset[str]:

@@ -8,6 +8,7 @@ from __future__ import annotations
 from bisect import bisect_left, insort
 from typing import Any, Final
 
+from rainband.state.list_edits import AFTER_ALL, EditedRows
 from rainband.state.rows import ABSENT, Row, Rows, Saved
 from rainband.state.tables import FOREVER, Call, Merge, Table
 from rainband.state.values import copied, same
@@ -28,6 +29,16 @@ class ListTable(Table):
         Table.__init__(self, name, call, Rows(ttl_s != FOREVER, list_copied), ttl_s, shared)
         self.maxlen = maxlen
         self.views: dict[object, ListView] = {}
+        self.edited_rows: EditedRows | None = None  # the same object as `rows`, after `save_edits`
+
+    def save_edits(self) -> None:
+        """Let checkpoints save only the changes of long lists. Call it while the table is empty."""
+        self.rows = self.edited_rows = EditedRows(self.rows.is_dated)
+
+    def will_edit(self, row: Row, start: int, end: int, items: list[Any]) -> None:
+        """Call this after `rows.will_change`, and before `items` replace those from `start` up to `end`."""
+        if self.edited_rows is not None and self.edited_rows.logs:
+            self.edited_rows.will_edit(row, start, end, items)
 
     def read(self, instance: object) -> Any:
         key = self.touch()
@@ -82,6 +93,8 @@ class ListTable(Table):
         row = self.row_for(key)
         self.rows.will_change(row)
         items = view.row
+        if self.edited_rows is not None and self.edited_rows.logs:
+            self.log_view(self.edited_rows, row, view)
         for position, value in view.changed.items():
             items[position] = value
         for position, value in view.inserted.items():
@@ -92,6 +105,24 @@ class ListTable(Table):
         self.rows.put(row, items or ABSENT)
         if items:
             self.note_change(row)
+
+    def log_view(self, rows: EditedRows, row: Row, view: ListView) -> None:
+        """Log the edits that `store` is about to make. Appending needs no entry."""
+        if view.start >= len(view.row):  # nothing is left of the row, or it has expired
+            rows.will_edit(row, 0, AFTER_ALL, view.added)
+            return
+        for position, value in view.changed.items():
+            rows.will_edit(row, position, position + 1, [value])
+        for position, value in view.inserted.items():
+            rows.will_edit(row, position, position, [value])
+        if view.start:
+            rows.will_edit(row, 0, view.start, [])
+
+    def expired(self, place: object) -> None:
+        row = self.rows.row(place)
+        self.rows.will_change(row)
+        self.will_edit(row, 0, AFTER_ALL, [])
+        self.rows.put(row, ABSENT)
 
     def forget(self) -> None:
         for view in self.views.values():

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Any
 
+from rainband.state.collections import ListTable
+from rainband.state.list_edits import AFTER_ALL
 from rainband.state.rows import ABSENT
 from rainband.state.tables import CallPart, Table
-
-AFTER_ALL: Final = 1 << 60
 
 
 class Edit:
@@ -54,10 +54,13 @@ class ListEditor(CallPart):
         """Nothing to do: the operator knows its items."""
 
     def keep(self) -> None:
-        rows = self.table.rows
+        table = self.table
+        rows = table.rows
         for edit in self.edits:
-            row = self.table.row_for(edit.key)
+            row = table.row_for(edit.key)
             rows.will_change(row)
+            if isinstance(table, ListTable):
+                table.will_edit(row, edit.start, edit.end, edit.items)
             items = row.value if isinstance(row.value, list) else []
             if edit.start == 0 and edit.end >= len(items):
                 items = edit.items.copy()

@@ -30,6 +30,7 @@ from rainband.worker.surroundings import Surroundings
 from rainband.worker.tasks.local_task import LocalTask
 from rainband.worker.worker import Worker
 from simulation.at_least_once import EarlyLoad, EarlyOracle
+from simulation.long_lists import ListLoad, ListOracle
 from simulation.options import Options
 from simulation.stateful import SimStateFiles, StatefulLoad, StateOracle
 from simulation.waiting import WaitingLoad, WaitingOracle
@@ -58,12 +59,13 @@ class DenseCluster:
     `directory`, the state is on disk there, and a worker that dies may lose its database. With `waits`,
     the topology is that of waiting.py, and all workers restart some time after one has halted. With `paced`, they
     are granted the fastest pace whatever they offer, and now and then none. With `early`, the sink delivers at
-    least once.
+    least once. With `lists`, the topology is that of long_lists.py.
     """
 
     def __init__(
-        self, seed: int, directory: Path | None = None, waits: bool = False, paced: bool = False, early: bool = False
-    ) -> None:
+        self, seed: int, directory: Path | None = None, waits: bool = False, paced: bool = False, early: bool = False,
+        lists: bool = False,
+    ) -> None:  # fmt: skip
         self.directory = directory
         self.paced = paced
         self.random = rng = Random(f"dense {seed}")
@@ -79,10 +81,11 @@ class DenseCluster:
         self.violations: list[str] = []
         self.clock = VirtualClock(1000.0)
         self.hub = MemoryHub(self.fate, self.clock.now())
-        self.load = (WaitingLoad if waits else EarlyLoad if early else StatefulLoad)("t0", options, 0)
+        load = WaitingLoad if waits else EarlyLoad if early else ListLoad if lists else StatefulLoad
+        self.load = load("t0", options, 0)
         config = {"topology.fail.on.dead.letter": waits, "topology.state.memory.mb": 1 if directory else None}
         self.plan = self.load.topology.with_config({name: value for name, value in config.items() if value}).plan
-        oracle = WaitingOracle if waits else EarlyOracle if early else StateOracle
+        oracle = WaitingOracle if waits else EarlyOracle if early else ListOracle if lists else StateOracle
         self.oracle = oracle(self.load, options, lambda text: None, self.violations, self.clock.now)
         self.known = TopologyCheckpoints()
         self.assignment = Assignment("t0-1", 1, TopologyStatus.ACTIVE, self.place(1), {"h": "10.0.0.1"})
@@ -222,11 +225,9 @@ class DenseCluster:
         self.violations.append(f"C8: after {ROUNDS_MAX} passes, rows {self.oracle.unfinished()} are not stored")
 
 
-def run_dense(
-    seed: int, directory: Path | None = None, waits: bool = False, paced: bool = False, early: bool = False
-) -> DenseOutcome:
-    """One whole run."""
-    cluster = DenseCluster(seed, directory, waits, paced, early)
+def run_dense(seed: int, directory: Path | None = None, waits: bool = False, **kinds: bool) -> DenseOutcome:
+    """One whole run. `kinds` are the other options of `DenseCluster`."""
+    cluster = DenseCluster(seed, directory, waits, **kinds)
     cluster.play()
     for worker in cluster.workers.values():
         worker.keeper.close()
@@ -250,16 +251,16 @@ def run_on_disk(seed: int, paced: bool = False) -> DenseOutcome:
         return run_dense(seed, Path(directory), paced=paced)
 
 
-def run_paced(seed: int) -> DenseOutcome:
+def run_paced(seed: int, lists: bool = False) -> DenseOutcome:
     """Chains grow old after a few checkpoints, so that the workers often have to agree on a new one."""
     with patch.multiple(file_chain, FILES_MAX=2, SMALL_FILES=3):
-        return run_dense(seed, paced=True)
+        return run_dense(seed, paced=True, lists=lists)
 
 
-def run_mirrored(seed: int) -> DenseOutcome:
+def run_mirrored(seed: int, lists: bool = False) -> DenseOutcome:
     """The same with two chains that take turns, although the state is small and changes fast."""
     with (
         patch.multiple(file_chain, MIRRORED_BYTES=200, QUIET_SHARE=1e9),
         patch.object(file_chain.FileChain, "starts_over", lambda chain, is_new_chain: is_new_chain),
     ):
-        return run_paced(seed)
+        return run_paced(seed, lists)

@@ -12,9 +12,10 @@ from rainband.checkpoints.snapshot import Restoring
 from rainband.checkpoints.storage import MissingFolder
 from rainband.errors import StoreError
 from rainband.host.messages import CheckpointDone
-from rainband.records.checkpoints import CheckpointPart, PacedCheckpoint
+from rainband.records.checkpoints import SAVES_EDITS, CheckpointPart, PacedCheckpoint
 from rainband.records.heartbeats import TaskCount
 from rainband.records.placement import Assignment, Slot, TopologyStatus
+from rainband.state.collections import ListTable
 from rainband.worker.checkpointing.disk_state import DiskState
 from rainband.worker.checkpointing.file_watch import FileWatch
 from rainband.worker.checkpointing.gap_marks import GapMarks
@@ -85,6 +86,8 @@ class StateKeeper:
         if budget_mb is not None and directory is not None:
             path = directory / f"rows-{self.slot.port}.sqlite"
             self.disk = DiskState(checkpoints, wiring.stateful, path, budget_mb << 20, inline=surroundings.virtual)
+        else:
+            self._save_lists_as_edits()
         now, wall = wiring.run_queue.now, wiring.wall()
         restoring = Restoring(checkpoints.number, now, wall, self.inbound.source, lifecycle.continue_from)
         saved = saved_state(checkpoints, wiring.plan, surroundings, self.disk)
@@ -94,6 +97,14 @@ class StateKeeper:
         if self.gap_marks is not None and not checkpoints.on_hold:
             self.file_watch = FileWatch(checkpoints, self.gap_marks, now)
             self.watch_at = now
+
+    def _save_lists_as_edits(self) -> None:
+        plan = self.wiring.plan
+        for task, bolt in self.wiring.stateful.items():
+            if SAVES_EDITS in plan.components[plan.component_of[task]].layout:
+                for table in bolt.state.tables.values():
+                    if isinstance(table, ListTable):
+                        table.save_edits()
 
     def note_crash(self, error: BaseException) -> None:
         """Let the topology's health say what the worker is waiting for."""

@@ -1,0 +1,76 @@
+"""Rebuilds the long lists that a chain of files has as edits. See state/list_edits.py."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
+from typing import Any
+
+from rainband.checkpoints.files import SalvagedRows, SavedRows
+from rainband.checkpoints.pieces import DamagedFile
+from rainband.checkpoints.salvage import Salvage
+from rainband.state.list_edits import ListEdit, has_edited, is_edited
+
+LISTS_PER_RECORD = 64
+
+
+@dataclass(slots=True)
+class RebuiltList:
+    """A list after its first `applied` edits."""
+
+    items: list[Any] = field(default_factory=list)
+    applied: int = 0
+
+    def apply(self, first_edit: int, edits: list[ListEdit], allows_gaps: bool) -> None:
+        if first_edit <= self.applied:
+            for start, end, items in edits[self.applied - first_edit :]:
+                self.items[start:end] = items
+                self.applied += 1
+        elif allows_gaps:
+            self.items += [item for _, _, items in edits for item in items]
+        else:
+            raise DamagedFile("the state files lack some changes of a long list")
+
+
+@dataclass
+class EditedTable:
+    """The long lists of one table, by number, and the saved rows that currently consist of one, by key."""
+
+    lists: dict[int, RebuiltList] = field(default_factory=dict)
+    rows: dict[object, tuple[Any, ...]] = field(default_factory=dict)
+
+    def take_edits(self, saved_rows: list[Any], allows_gaps: bool) -> list[Any]:
+        """Apply the rows that consist of edits, and return the others."""
+        others = []
+        for saved in saved_rows:
+            if len(saved) > 1 and is_edited(saved[1]):
+                key, (_, number, first_edit, edits), *changed_at = saved
+                rebuilt = self.lists.setdefault(number, RebuiltList())
+                rebuilt.apply(first_edit, edits, allows_gaps)
+                self.rows[key] = (key, rebuilt.items, *changed_at)
+            else:
+                self.rows.pop(saved[0], None)
+                others.append(saved)
+        return others
+
+
+def rebuild_lists(records: Iterable[SavedRows], allows_gaps: bool) -> Iterator[SavedRows]:
+    """Yield the records with whole lists in place of edits. These lists come last. Raises DamagedFile.
+
+    `allows_gaps` is for a check that skips some files. A list then has all items that were read, in any order.
+    """
+    tables: dict[tuple[int, str], EditedTable] = {}
+    salvage = Salvage()
+    for task, name, rows in records:
+        if (task, name) not in tables and has_edited(rows):
+            tables[task, name] = EditedTable()
+        if (task, name) in tables:
+            rows[:] = tables[task, name].take_edits(rows, allows_gaps)
+            if isinstance(rows, SalvagedRows):
+                salvage.spoilt.update(rows.salvage.spoilt)
+        yield task, name, rows
+    for (task, name), table in tables.items():
+        whole_rows = list(table.rows.values())
+        for start in range(0, len(whole_rows), LISTS_PER_RECORD):
+            rows = whole_rows[start : start + LISTS_PER_RECORD]
+            yield task, name, SalvagedRows(rows, salvage) if salvage.spoilt else rows

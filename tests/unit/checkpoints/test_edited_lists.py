@@ -1,0 +1,231 @@
+"""Checkpoints save only the edits of long lists, and a restore gives the lists as they were at the snapshot."""
+
+import contextlib
+import pickle
+from random import Random
+
+import pytest
+
+from kit.placed import LONG
+from rainband.checkpoints import file_chain
+from rainband.checkpoints.file_chain import FileChain
+from rainband.checkpoints.files import SalvagedRows
+from rainband.checkpoints.losses import rest_of
+from rainband.checkpoints.parts import part_records
+from rainband.checkpoints.pieces import DamagedFile
+from rainband.checkpoints.snapshot import Snapshot, rows_at_once
+from rainband.records.checkpoints import EDITS_FORMAT, CheckpointPart
+from rainband.state.collections import ListTable
+from rainband.state.fingerprints import StoredClasses
+from rainband.state.list_editor import ListEditor
+from rainband.state.tables import FOREVER, Call
+
+
+class Lists:
+    """One table of lists, its chain and its files."""
+
+    def __init__(self, maxlen=None, ttl_s=FOREVER):
+        self.call = Call("bolt")
+        self.table = ListTable("items", self.call, maxlen, ttl_s, shared=False)
+        self.table.save_edits()
+        self.editor = ListEditor(self.table)
+        self.chain = FileChain("worker-", 0, None)
+        self.files = {}
+
+    @contextlib.contextmanager
+    def of(self, key, time=0.0):
+        self.call.begin(key, time)
+        yield self.table.read(None)
+        self.call.commit()
+
+    def current(self):
+        return {key: list(self.table.rows.get(key)) for key in self.table.rows.keys()}  # noqa: SIM118
+
+    def begin(self):
+        number = self.chain.number + 1
+        snapshot = Snapshot(number, self.chain.begin(number), 0.0, 0.0, StoredClasses().reducers)
+        snapshot.save_table(1, "items", self.table.rows)
+        return self.chain.steps(snapshot)
+
+    def confirm(self):
+        self.table.rows.confirm()
+        self.chain.confirm()
+
+    def checkpoint(self):
+        """Returns the number of bytes that were written."""
+        pieces = dict(filter(None, self.begin()))
+        self.files.update(pieces)
+        self.confirm()
+        return sum(map(len, pieces.values()))
+
+    def records(self, skipped=(), names=None):
+        names = tuple(names or self.chain.files)
+        part = CheckpointPart(1, 0, (1,), names, format=EDITS_FORMAT, newest_from=len(names) - 1)
+        return list(part_records(part, self.files.__getitem__, skipped))
+
+    def restored(self):
+        newest = {row[0]: row for _, _, rows in self.records() for row in rows}
+        return {key: row[1] for key, row in newest.items() if len(row) > 1}
+
+
+def filled(count=5000, **options):
+    """Past the first chains, which are short."""
+    lists = Lists(**options)
+    lists.chain.number = 1023
+    with lists.of("ann") as items:
+        items.extend(f"item {number:20}" for number in range(count))
+    lists.checkpoint()
+    return lists
+
+
+def new_item(dice):
+    return dice.choice([dice.randrange(3), dice.random(), {"n": dice.random()}])
+
+
+def edit_view(items, dice):
+    position = dice.randrange(len(items)) if items else 0
+    action = dice.randrange(13) if items else 0
+    if action == 0:
+        items.extend([new_item(dice) for _ in range(dice.choice([1, 5, 70]))])
+    elif action <= 3:
+        items.append(new_item(dice))
+    elif action == 4:
+        items[position] = new_item(dice)
+    elif action == 5:
+        items.insert(position, new_item(dice))
+    elif action == 6:
+        del items[: dice.choice([1, 2, 2, 40])]
+    elif action == 7:
+        items.pop(dice.choice([0, -1, position]))
+    elif action == 8:
+        items[:] = [*items[dice.randrange(3) :], new_item(dice)]
+    elif action == 9 and dice.random() < 0.2:
+        dice.choice([items.clear, items.reverse])()
+    elif isinstance(items[position], dict):
+        items[position]["n"] += 1
+
+
+def edit_directly(editor, dice):
+    length = len(editor.read())
+    start = dice.choice([0, length, dice.randint(0, length), dice.randint(0, length), -2])
+    end = start + dice.choice([0, 0, 1, 1, 3, -1]) if dice.random() < 0.97 else 1 << 40
+    editor.replace(start, end, [dice.random() for _ in range(dice.choice([0, 1, 1, 2, 20]))])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(200 if LONG else 8))
+def test_a_restore_gives_the_lists_of_the_snapshot(seed, monkeypatch):
+    """Calls go on while files are written, and checkpoints are abandoned, fail, or are never confirmed."""
+    dice, time = Random(seed), 0.0
+    if seed % 2:
+        monkeypatch.setattr(file_chain, "MIRRORED_BYTES", 200)
+        monkeypatch.setattr(file_chain, "QUIET_SHARE", 1e9)
+        monkeypatch.setattr(FileChain, "starts_over", lambda chain, is_new_chain: is_new_chain)
+    lists = Lists(maxlen=80 if seed % 4 == 2 else None, ttl_s=12.0 if seed % 4 == 3 else FOREVER)
+
+    def make_calls():
+        nonlocal time
+        for _ in range(dice.randrange(4)):
+            time += dice.choice([1] * 30 + [25])
+            lists.table.expire(time)
+            with lists.of(dice.randrange(3), time) as items:
+                uses_editor = seed % 4 < 2 and dice.random() < 0.5
+                for _ in range(dice.randint(1, 3)):
+                    edit_directly(lists.editor, dice) if uses_editor else edit_view(items, dice)
+                if dice.random() < 0.1:
+                    lists.call.rollback()
+
+    for _ in range(150):
+        make_calls()
+        expected, steps = lists.current(), lists.begin()
+        make_calls()
+        if dice.random() < 0.05:
+            continue
+        for step in steps:
+            make_calls()
+            lists.files.update([step] if step else [])
+            if dice.random() < 0.05:
+                if dice.random() < 0.2:
+                    lists.chain.fail()
+                break
+        else:
+            assert lists.restored() == expected
+            make_calls()
+            if dice.random() < 0.8:
+                lists.confirm()
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        lambda items: items.append("new"),
+        lambda items: items.insert(1, "new"),
+        lambda items: items.__setitem__(7, "new"),
+        lambda items: items.pop(),
+        lambda items: items.pop(0),
+        lambda items: items.__setitem__(slice(None), [*items[3:], "new"]),
+    ],
+)
+def test_a_small_change_of_a_long_list_writes_few_bytes(change):
+    lists = filled()
+    for _ in range(3):
+        with lists.of("ann") as items:
+            change(items)
+        assert lists.checkpoint() < 300
+    assert lists.restored() == lists.current()
+
+
+def test_edits_do_not_make_the_state_look_small():
+    lists = filled(maxlen=5000)
+    whole_bytes = lists.table.rows.estimated_bytes
+    for _ in range(12):
+        with lists.of("ann") as items:
+            items.append("new")
+        assert lists.checkpoint() < 300
+    assert lists.table.rows.estimated_bytes == pytest.approx(whole_bytes, rel=0.1)
+    assert rows_at_once(lists.table.rows) < 10
+
+
+def test_an_expired_list_leaves_no_log():
+    lists = filled(ttl_s=10.0)
+    lists.table.expire(100.0)
+    lists.checkpoint()
+    assert (lists.table.edited_rows.logs, lists.restored()) == ({}, {})
+
+
+def test_missing_edits_are_damage_unless_their_file_was_skipped():
+    lists = filled()
+    for item in ("second", "third"):
+        with lists.of("ann") as items:
+            items.append(item)
+        lists.checkpoint()
+    first, _, last = lists.chain.files
+    assert lists.records(skipped=[first])[-1][2] == [("ann", ["second", "third"])]
+    with pytest.raises(DamagedFile):
+        lists.records(names=[first, last])
+
+
+class Fragile:
+    loads = True
+
+    def __reduce__(self):
+        return load_fragile, ()
+
+
+def load_fragile():
+    if not Fragile.loads:
+        raise pickle.UnpicklingError("not any more")
+    return Fragile()
+
+
+def test_only_the_items_that_cannot_be_loaded_are_left_out(monkeypatch):
+    lists = filled(50)
+    for position, item in [(3, Fragile()), (9, "new"), (20, Fragile())]:
+        with lists.of("ann") as items:
+            items.insert(position, item)
+        lists.checkpoint()
+    monkeypatch.setattr(Fragile, "loads", False)
+    rows = lists.records()[-1][2]
+    assert isinstance(rows, SalvagedRows)
+    others = [item for item in lists.current()["ann"] if isinstance(item, str)]
+    assert rest_of(rows[0], "ListState", rows.error_in) == ("ann", others)
