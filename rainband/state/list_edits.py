@@ -33,7 +33,7 @@ def is_edited(content: object) -> bool:
 
 
 def has_edited(saved_rows: list[Any]) -> bool:
-    for saved in saved_rows:  # noqa: SIM110 - compiled, a loop is faster than `any`
+    for saved in saved_rows:  # compiled, a loop is faster than `any`
         if type(saved) is tuple and len(saved) > 1 and is_edited(saved[1]):
             return True
     return False

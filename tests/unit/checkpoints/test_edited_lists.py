@@ -39,7 +39,7 @@ class Lists:
         self.call.commit()
 
     def current(self):
-        return {key: list(self.table.rows.get(key)) for key in self.table.rows.keys()}  # noqa: SIM118
+        return {key: list(self.table.rows.get(key)) for key in self.table.rows.keys()}
 
     def begin(self):
         number = self.chain.number + 1
