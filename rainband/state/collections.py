@@ -11,7 +11,7 @@ from typing import Any, Final
 from rainband.state.list_edits import AFTER_ALL, EditedRows
 from rainband.state.rows import ABSENT, Row, Rows, Saved
 from rainband.state.tables import FOREVER, Call, Merge, Table
-from rainband.state.values import copied, same
+from rainband.state.values import copied
 from rainband.state.views import ListView, MapView
 
 SORTED_FROM: Final = 32  # entries; the times of smaller maps are scanned
@@ -77,11 +77,9 @@ class ListTable(Table):
         for view in self.views.values():
             if view.changed:  # most of these items were only read
                 left = [(at, value) for at, value in view.changed.items() if at >= view.start]
-                view.changed = {at: value for at, value in left if not same(value, view.row[at])}
+                view.changed = {at: value for at, value in left if self.was_changed(value, view.row[at])}
             for value in (*view.changed.values(), *view.inserted.values(), *view.added):
                 self.check_value(value)
-            if self.shared and view.changed:
-                self.may_change()  # an item was changed in place
 
     def keep(self) -> None:
         for key, view in self.views.items():
@@ -117,6 +115,10 @@ class ListTable(Table):
             rows.will_edit(row, position, position, [value])
         if view.start:
             rows.will_edit(row, 0, view.start, [])
+
+    def peek(self, key: object) -> object:
+        row = self.visible_row(key)
+        return ABSENT if row is None else list_copied(row)
 
     def expired(self, place: object) -> None:
         row = self.rows.row(place)
@@ -181,8 +183,7 @@ class MapTable(Table):
     def check(self) -> None:
         for view in self.views.values():
             for key, value in view.copies.items():
-                if not same(value, view.row[key]):  # it was changed in place
-                    self.may_change()
+                if self.was_changed(value, view.row[key]):
                     view.written[key] = value
             for key, value in view.written.items():
                 if value is not ABSENT:
@@ -296,13 +297,17 @@ class MapTable(Table):
             self.drop_times(row)
 
     def shown(self, key: object) -> object:
-        entries, times = self.rows.get(key), self.times.get(key, {})
-        alive = {
-            name: copied(value)
-            for name, value in (entries.items() if isinstance(entries, dict) else ())
-            if self.ttl_s == FOREVER or self.clock - times[name] < self.ttl_s
-        }
-        return alive or ABSENT
+        entries = self.peek(key)
+        return {name: copied(value) for name, value in entries.items()} if isinstance(entries, dict) else ABSENT
+
+    def peek(self, key: object) -> object:
+        entries = self.rows.get(key)
+        if not isinstance(entries, dict):
+            return ABSENT
+        if self.ttl_s == FOREVER:
+            return entries.copy() or ABSENT
+        times = self.times.get(key, {})
+        return {name: value for name, value in entries.items() if self.clock - times[name] < self.ttl_s} or ABSENT
 
     def date(self, place: object, time: float) -> None:
         assert isinstance(place, tuple)

@@ -47,6 +47,11 @@ class Form:
         self.has_dict = bool(kind.__dictoffset__)
         self.slots = slots_of(kind) if self.has_attributes else []
 
+    def attributes(self, instance: object) -> dict[str, Any]:
+        """The attributes of an instance, by name. Empty unless it consists of nothing else."""
+        slots = {name: getattr(instance, name, None) for name in self.slots}
+        return {**vars(instance), **slots} if self.has_attributes and self.has_dict else slots
+
 
 FORMS: Final[dict[object, Form]] = {}
 
