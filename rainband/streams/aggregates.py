@@ -10,6 +10,7 @@ from typing import Any
 
 from rainband import Combiner, Tuple
 from rainband.bad_values import bad_value, raise_if_bad_value
+from rainband.state.values import same
 from rainband.streams.functions import name_of
 from rainband.sums import mean, plus, widened
 
@@ -110,6 +111,8 @@ class BuiltIn:
     def can_combine(self) -> bool:
         return True
 
+    can_share_panes = can_combine
+
     def combiner(self, receive: Callable[[Any], object]) -> Combiner:
         kind: Any = "sum" if self.name == "count" else self.name
         return Combiner(kind, receive, "partial")
@@ -165,6 +168,15 @@ class Custom:
         except Exception:
             return False
 
+    def can_share_panes(self) -> bool:
+        """`can_combine` for sliding windows. They also accept values that `==` cannot compare, such as arrays."""
+        if self.merge is None:
+            return False
+        try:
+            return self.can_combine() or same(self.merged(self.new(), self.new()), self.new())
+        except Exception:
+            return False
+
     def combiner(self, receive: Callable[[Any], object]) -> Combiner:
         return Combiner("custom", receive, "partial", self.new, self.with_single)
 
@@ -183,6 +195,9 @@ class InPlace(Custom):
 
     def can_combine(self) -> bool:
         """Each partial result would be another copy of a large value."""
+        return False
+
+    def can_share_panes(self) -> bool:
         return False
 
 

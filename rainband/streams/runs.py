@@ -62,7 +62,7 @@ class RunOperator(FoldOperator):
         self.partials: list[Any] = []  # of the window that is ending
         if self._panes is not None:
             self._whole_state = self.whole_state
-            if bolt.updates != "all" and (self.is_edge or self.aggregate.can_combine()):
+            if bolt.updates != "all" and (self.is_edge or self.aggregate.can_share_panes()):
                 self._shared_content = PARTIAL_RESULTS
 
     def layout(self) -> dict[str, str]:

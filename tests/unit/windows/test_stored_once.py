@@ -224,3 +224,35 @@ def test_a_deploy_can_turn_in_place_on_and_off(cluster):
 def test_a_running_aggregate_has_no_in_place():
     with pytest.raises(InvalidTopology, match="Use map_with_state"):
         StreamBuilder("t").source([1]).key_by(str).aggregate(0, operator.add, in_place=True)
+
+
+class Tally:
+    def __init__(self):
+        self.count = 0
+
+    def __iadd__(self, other):
+        self.count += getattr(other, "count", other)
+        return self
+
+    def __int__(self):
+        return self.count
+
+
+@pytest.mark.parametrize("kind", ["class", "array"])
+def test_values_without_equality_are_added_once_but_only_in_sliding_windows(kind):
+    def add_one(total, n):
+        calls.append(n)
+        return operator.iadd(total, 1)
+
+    calls, start = [], Tally() if kind == "class" else pytest.importorskip("numpy").zeros(2)
+    builder = StreamBuilder("t")
+    keyed = builder.source([0, 1], event_time=float).key_by(lambda n: "all")
+    sums = keyed.window(Sliding(20, 1), lateness_s=0).aggregate(start, add_one, operator.iadd)
+    counts = sums.map(lambda result: int(result.value if kind == "class" else result.value[0]))
+    assert list(run_stream(counts)) == [1, *[2] * 19, 1]
+    assert len(calls) == 2
+
+    builder = StreamBuilder("t")
+    keyed = builder.source([0], event_time=float).key_by(str)
+    keyed.window(Tumbling(20), lateness_s=0).aggregate(start, add_one, operator.iadd).map(repr)
+    assert not builder.create_topology().plan.partial_streams
