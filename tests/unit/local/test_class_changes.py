@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 import pytest
 
-from rainband import LocalCluster, MapState, ReliableSpout, State, StatefulBolt, TopologyBuilder
+from rainband import ListState, LocalCluster, MapState, ReliableSpout, State, StatefulBolt, TopologyBuilder
 from rainband.checkpoints.database_tables import DatabaseTable
 from rainband.errors import Refused
 from rainband.local import engine
@@ -65,6 +65,13 @@ class KeepsEntries(StatefulBolt):
 
     def execute(self, tup):
         self.value.update(evaluated(tup["value"]))
+
+
+class KeepsItems(StatefulBolt):
+    value = ListState()
+
+    def execute(self, tup):
+        self.value.extend(evaluated(tup["value"]))
 
 
 def evaluated(text):
@@ -176,6 +183,22 @@ def test_a_field_that_may_have_been_renamed_is_named_in_a_notice(cluster, deploy
     deploy("@dataclass\nclass Cart: cents: int = 0", "memory")
     (notice,) = cluster.topology("job").errors()
     assert "the stored values of Cart have lost euros, and have the default for cents" in notice.error
+
+
+@pytest.mark.parametrize(
+    ("old", "item", "new", "problem"),
+    [
+        ("class A(Enum): X = 1", "A.X", "class A(Enum): Y = 1", "no longer has the member X"),
+        ("class A(Enum): X = 1; Y = 2", "{A.X: 1, A.Y: 2}", "class A(Enum): X = 1; Y = 1", "are equal in the new code"),
+    ],
+)
+def test_later_edits_of_a_long_list_do_not_hide_an_item_that_no_longer_fits(cluster, deploy, old, item, new, problem):
+    deploy(old, "memory", KeepsItems)
+    add(cluster, ("1", f"[{item}, *range(2000)]"))
+    for _ in range(9):
+        add(cluster, ("1", "[0]"))
+    with pytest.raises(Refused, match=problem):
+        deploy(new, "memory", KeepsItems)
 
 
 ACCOUNT = "@dataclass(frozen=True)\nclass Account:\n number: int"
