@@ -18,6 +18,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from heapq import heappop, heappush, heapreplace
 from math import isfinite
 from typing import Final, NamedTuple
 
@@ -93,6 +94,7 @@ class SpoutProgress:
         self.look_at = 0.0
         self.unread = unread
         self.partitions: dict[str, tuple[float, float]] = {}  # highest time, and when it was emitted
+        self.by_watermark: list[tuple[float, str]] = []  # a heap of them, with times that may be out of date
         self.awaited: set[object] = set()  # message ids of lost rows
         self.wait_until = 0.0
         self.meanwhile: dict[str, float] = {}  # highest time by partition since it waits for lost rows
@@ -123,7 +125,17 @@ class SpoutProgress:
     def expect(self, partitions: Iterable[object], now: float) -> None:
         """From now on the task also reads these partitions, which may be numbers."""
         for partition in partitions:
-            self.partitions.setdefault(str(partition), (BEGINNING, now))
+            if str(partition) not in self.partitions:
+                self._add_partition(str(partition), now)
+
+    def _add_partition(self, name: str, now: float) -> None:
+        self.partitions[name] = (BEGINNING, now)
+        heappush(self.by_watermark, (BEGINNING, name))
+        if len(self.by_watermark) > 2 * len(self.partitions):  # most have ended behind a silent one
+            self._sort_partitions()
+
+    def _sort_partitions(self) -> None:
+        self.by_watermark = sorted([(watermark, name) for name, (watermark, _) in self.partitions.items()])
 
     def forget(self, partition: str) -> None:
         """The partition has ended, so it holds nothing back any more."""
@@ -166,7 +178,9 @@ class SpoutProgress:
             self.disorder_s = behind_s
 
     def _advance_partition(self, time: float, partition: str, now: float, rows: int) -> None:
-        known = self.partitions.get(partition, (BEGINNING, now))
+        if partition not in self.partitions:
+            self._add_partition(partition, now)
+        known = self.partitions[partition]
         self.partitions[partition] = (max(known[0], time), now)
         if known[0] <= self.watermark or now >= self.look_at:  # a partition that was ahead held nothing back
             self.look_at = now + LOOK_S
@@ -235,9 +249,27 @@ class SpoutProgress:
         read_here = {str(name) for name in position} if isinstance(position, dict) else partitions.keys()
         # None of them counts as silent yet: see `await_partitions`.
         self.partitions = {name: (watermark, now) for name, watermark in partitions.items() if name in read_here}
+        self._sort_partitions()
 
     def _behind(self, now: float) -> float:
         """The watermark of the partition furthest behind, not counting those that are silent."""
+        heap = self.by_watermark
+        while heap:
+            listed_watermark, name = heap[0]
+            if name not in self.partitions:
+                heappop(heap)
+                continue
+            watermark, at = self.partitions[name]
+            if watermark != listed_watermark:
+                heapreplace(heap, (watermark, name))
+            elif watermark != END and (now - at < self.idle_s or name in self.unread_now()):
+                return watermark
+            else:
+                break
+        return self._behind_among_all(now)
+
+    def _behind_among_all(self, now: float) -> float:
+        """The same by a scan, for when the partition furthest behind is silent."""
         unread: Collection[str] | None = None
         behind = END
         for name, (watermark, at) in self.partitions.items():
