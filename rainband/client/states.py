@@ -91,8 +91,9 @@ class StateReader:
 
     def _answers(self, keys: tuple[WantedKey, ...], page: Page | None, is_strict: bool) -> tuple[StatesFound, ...]:
         until, pause_s = self.now() + self.timeout_s, AGAIN_FIRST_S
+        # All attempts have one token, so that a worker continues its answer instead of beginning another.
+        request = GetStates(self.name, secrets.token_hex(12), self.component, self.showing, keys, page, is_strict)
         while True:
-            request = GetStates(self.name, secrets.token_hex(12), self.component, self.showing, keys, page, is_strict)
             states = expect(self.control.call(request), States)
             if refused := next((part for part in states.parts if part.refusal), None):
                 raise Refused(refused.refusal, "Request fewer keys at once" if is_too_large(refused) else "")

@@ -201,8 +201,10 @@ class Engine:
         queries = self.nimbus.worker_questions.states
         for supervisor, question in queries.take_questions():
             if (worker := dict(self.workers(question.topology_id)).get(Slot(supervisor, question.port))) is not None:
-                queries.hear(worker.state_answers.answer(question, now))
-        return queries.take_finished(float("inf"))[0][1]
+                found = worker.state_answers.answer(question, now, slice_s=NEVER)
+                assert found is not None
+                queries.hear(found)
+        return queries.take_finished(now, waits=False)[0][1]
 
     def step(self, now: float) -> float:
         """Make one pass over everything. Returns when the next one is due. `now` or less means immediately."""

@@ -422,7 +422,7 @@ class NimbusService:
 
     def _pass_states(self, now: float) -> None:
         """Send questions about state to their workers, and the answers to the clients that wait for them."""
-        if self._nimbus is None or not self._askers:
+        if self._nimbus is None:
             return
         queries = self._nimbus.worker_questions.states
         for supervisor, question in queries.take_questions():

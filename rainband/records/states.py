@@ -2,6 +2,9 @@
 
 A client sends GetStates. Nimbus sends AskStates to the workers that have the keys, and holds the request. Supervisors
 pass each StatesFound on at once, without a heartbeat. When all have arrived, Nimbus answers with States.
+
+After a second, Nimbus answers that a worker is absent, but keeps the query. The client repeats its request, and Nimbus
+its question to that worker, which recognizes the token unless it has restarted.
 """
 
 from __future__ import annotations

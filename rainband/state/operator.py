@@ -67,6 +67,10 @@ class Operator:
         """Count keys and open windows for reports, given the `rows` of each state and the `timers`."""
         return max(rows.values(), default=0), 0
 
+    def _records_starting_at(self, start: Any) -> list[object] | None:
+        """For state queries: the records that a window with this start can have. None if they are not known."""
+        return None
+
     def open(self, scope: Scope) -> None:
         """Called when the task starts, before the bolt's `prepare`."""
         self.scope = scope

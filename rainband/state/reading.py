@@ -6,15 +6,22 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from rainband.state.keys import PairKey, looks_like_record
-from rainband.state.rows import ABSENT
+from rainband.state.rows import ABSENT, Rows
 from rainband.state.tables import SHARED, Table
 from rainband.topology.plan import ComponentPlan
 
 
-def state_of(tables: Mapping[str, Table], key: Sequence[object], bare: bool, key_fields: int) -> dict[str, Any]:
+def state_of(
+    tables: Mapping[str, Table],
+    key: Sequence[object],
+    bare: bool,
+    key_fields: int,
+    records: Sequence[object] | None = None,
+    peeks: bool = False,
+) -> dict[str, Any]:
     """The states that differ from their default, by attribute. For a window, `key` ends with the window's start.
 
-    Shared state belongs to no key, so it is found without one.
+    Shared state belongs to no key, so it is found without one. See `find_window` for `records`, and `Table.peek`.
     """
     names = tuple(key[:key_fields])
     row: object = names[0] if bare and names else names
@@ -28,16 +35,16 @@ def state_of(tables: Mapping[str, Table], key: Sequence[object], bare: bool, key
         elif window is None:
             row_of = row
         else:
-            row_of = next((other for other in table.rows.pairs(row) if is_window(other, row, window)), ABSENT)
-        value = table.shown(row_of)
+            row_of = find_window(table.rows, row, window, records)
+        value = table.peek(row_of) if peeks else table.shown(row_of)
         if value is not ABSENT:
             found[name] = value
     return found
 
 
 def state_of_row(tables: Mapping[str, Table], row: object) -> dict[str, Any]:
-    """As `state_of`, for a key as the tables have it."""
-    values = {name: table.shown(row) for name, table in tables.items() if not table.shared and name[0] != "_"}
+    """As `state_of` with `peeks`, for a key as the tables have it."""
+    values = {name: table.peek(row) for name, table in tables.items() if not table.shared and name[0] != "_"}
     return {name: value for name, value in values.items() if value is not ABSENT}
 
 
@@ -48,6 +55,16 @@ def parts_of_row(row: Any, component: ComponentPlan) -> tuple[Any, ...]:
         row, start = row[0], [row[1][0] if isinstance(row[1], tuple) else row[1]]
     row = tuple(row) if type(row) is PairKey else row
     return (*([row] if bare or not isinstance(row, tuple) else row), *start)
+
+
+def find_window(rows: Rows, key: object, start: object, records: Sequence[object] | None) -> object:
+    """The row of the window of `key` that begins at `start`, or ABSENT.
+
+    `records` are those that such a window can have. If they are not known, all rows are scanned.
+    """
+    if records is None:
+        return next((row for row in rows.pairs(key) if is_window(row, key, start)), ABSENT)
+    return next(((key, record) for record in records if rows.get((key, record)) is not ABSENT), ABSENT)
 
 
 def is_window(row: object, key: object, start: object) -> bool:

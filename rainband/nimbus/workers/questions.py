@@ -29,7 +29,7 @@ class WorkerQuestions:
     """The open questions by token. Forgets a question if its client has been silent for KEPT_S."""
 
     def __init__(self) -> None:
-        self.states = StateQueries()  # whose clients do not ask again, but wait
+        self.states = StateQueries()  # whose clients wait for each reply
         self._open: dict[str, OpenQuestion] = {}
         self._to_ask: list[tuple[str, Question, frozenset[str]]] = []
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import hashlib
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from math import inf
 
@@ -13,21 +15,31 @@ from rainband.records.states import AskStates, GetStates, States, StatesFound, W
 from rainband.topology.plan import ComponentPlan, Plan
 
 HELD_S = 1.0  # then the client asks again, because a question is lost if its worker dies
+KEPT_S = 10.0  # how long a query waits for that
 ANSWER_BYTES_MAX = 15 << 20  # it must fit into one message
 TOO_LARGE = f"the response exceeds {ANSWER_BYTES_MAX >> 20} MB"
 
 
 @dataclass(slots=True)
 class OpenQuery:
-    """`slots` has the address of each worker that has not answered yet, by the token of its question."""
+    """A query, for the workers of one `placing`: the topology's id, and the slot of each task.
 
-    until: float
-    slots: dict[str, str] = field(default_factory=dict)
+    `unanswered` has the supervisor, the address and the question of each worker that has not answered, by token.
+    """
+
+    placing: tuple[str, dict[int, Slot]]
+    unanswered: dict[str, tuple[str, str, AskStates]]
     parts: list[StatesFound] = field(default_factory=list)
+    asked_at: float = 0.0
+    is_held: bool = False  # its client waits for a reply
+
+    @property
+    def is_finished(self) -> bool:
+        return not self.unanswered or any(part.refusal for part in self.parts)
 
 
 class StateQueries:
-    """Each query that `ask` has accepted comes out of `take_finished` once."""
+    """Each request that `ask` has accepted gets one reply from `take_finished`. A repeat continues its query."""
 
     def __init__(self) -> None:
         self._open: dict[str, OpenQuery] = {}
@@ -37,30 +49,27 @@ class StateQueries:
         """Returns the answer if no worker can be asked. Raises UsageError."""
         plan, assignment = entry.plan, entry.assignment
         component = _with_state(plan, request.component)
-        tasks = plan.tasks[component.id]
-        wanted = [(index, _task_of(plan, component, key, request.is_strict)) for index, key in enumerate(request.keys)]
         own = [one for one in assignment.placements if one.executor.component == component.id] if assignment else []
         slot_of = {task: one.slot for one in own for task in range(one.executor.first, one.executor.last + 1)}
-        if assignment is None or len(slot_of) < len(tasks):
-            return States(absent="it has no workers yet")
-        keys: dict[Slot, list[tuple[int, int, bytes]]] = {slot: [] for slot in slot_of.values() if request.page}
-        for index, task in wanted:
-            keys.setdefault(slot_of[task], []).append((index, task, request.keys[index].row))
-        query = self._open[request.token] = OpenQuery(now + HELD_S)
-        for number, (slot, some) in enumerate(keys.items()):
-            token = f"{request.token} {number}"
-            query.slots[token] = assignment.address(slot)
-            there = tuple([task for task in tasks if slot_of[task] == slot]) if request.page else ()
-            question = AskStates(
-                token, entry.topology_id, slot.port, component.id, request.showing, tuple(some), request.page, there
-            )
-            self._to_ask.append((slot.supervisor, question))
+        query = self._open.get(request.token)
+        if query is None or query.placing != (entry.topology_id, slot_of):
+            tasks = [_task_of(plan, component, key, request.is_strict) for key in request.keys]
+            if assignment is None or len(slot_of) < len(plan.tasks[component.id]):
+                return States(absent="it has no workers yet")
+            unanswered = {
+                question.token: (slot.supervisor, assignment.address(slot), question)
+                for slot, question in _questions(request, entry.topology_id, tasks, slot_of)
+            }
+            query = self._open[request.token] = OpenQuery((entry.topology_id, slot_of), unanswered)
+        query.asked_at = now
+        query.is_held = True
+        self._to_ask += [(supervisor, question) for supervisor, _, question in query.unanswered.values()]
         return None
 
     def hear(self, found: StatesFound) -> None:
-        """Add the answer of a worker. Ignore it if it comes too late."""
+        """Add the answer of a worker. Ignore it if it comes too late, or a second time."""
         query = self._open.get(found.token.rpartition(" ")[0])
-        if query is not None and query.slots.pop(found.token, None) is not None:
+        if query is not None and query.unanswered.pop(found.token, None) is not None:
             query.parts.append(found)
 
     def take_questions(self) -> list[tuple[str, AskStates]]:
@@ -68,18 +77,51 @@ class StateQueries:
         asked, self._to_ask = self._to_ask, []
         return asked
 
-    def take_finished(self, now: float) -> list[tuple[str, States]]:
-        """The token and the answer of each query whose workers have all answered, or whose time is over."""
-        finished = [token for token, query in self._open.items() if not query.slots or now >= query.until]
-        return [(token, _answer(self._open.pop(token))) for token in finished]
+    def take_finished(self, now: float, waits: bool = True) -> list[tuple[str, States]]:
+        """The token and the reply of each request that is answered, or has been held long enough if it `waits`."""
+        replies = []
+        for token, query in list(self._open.items()):
+            if query.is_held and (query.is_finished or not waits or now >= query.asked_at + HELD_S):
+                query.is_held = False
+                replies.append((token, _answer(query)))
+                if query.is_finished:
+                    del self._open[token]
+            elif now >= query.asked_at + KEPT_S:
+                del self._open[token]
+        return replies
 
     def next_deadline(self) -> float:
-        return next((query.until for query in self._open.values()), inf)
+        return min([query.asked_at + HELD_S for query in self._open.values() if query.is_held], default=inf)
+
+
+def _questions(
+    request: GetStates, topology_id: str, key_tasks: list[int], slot_of: dict[int, Slot]
+) -> Iterator[tuple[Slot, AskStates]]:
+    """The question for each worker that has one of the keys, or for each worker if a page is wanted."""
+    keys: dict[Slot, list[tuple[int, int, bytes]]] = {slot: [] for slot in slot_of.values() if request.page}
+    for index, task in enumerate(key_tasks):
+        keys.setdefault(slot_of[task], []).append((index, task, request.keys[index].row))
+    for slot, slot_keys in keys.items():
+        tasks = tuple(sorted([task for task in slot_of if slot_of[task] == slot]))
+        # Equal tokens mean equal questions, even after tasks have moved or another Nimbus has taken over.
+        digest = hashlib.sha256(repr((topology_id, tasks)).encode()).hexdigest()[:12]
+        question = AskStates(
+            token=f"{request.token} {digest}",
+            topology_id=topology_id,
+            port=slot.port,
+            component=request.component,
+            showing=request.showing,
+            keys=tuple(slot_keys),
+            page=request.page,
+            tasks=tasks if request.page else (),
+        )
+        yield slot, question
 
 
 def _answer(query: OpenQuery) -> States:
-    if query.slots:
-        return States(absent=f"the worker on {min(query.slots.values())} is not responding")
+    if not query.is_finished:
+        address = min([address for _, address, _ in query.unanswered.values()])
+        return States(absent=f"the worker on {address} is not responding")
     if sum([len(part.rows) for part in query.parts]) > ANSWER_BYTES_MAX:
         return States((StatesFound("", refusal=TOO_LARGE),))
     return States(tuple(query.parts), next((part.absent for part in query.parts if part.absent), ""))

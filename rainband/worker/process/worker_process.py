@@ -323,6 +323,10 @@ class WorkerProcess:
             progress.write(self.shell.worker.passes, int(now * 1e9))
             if self.shell.worker.state is WorkerState.CRASHED:
                 return self._end(1)
+            if self.shell.worker.state_answers.unfinished:
+                deadline = now
+                if (answer := self.shell.worker.state_answers.resume(now, clock.now() - now)) is not None:
+                    self.supervisor_link.send(answer)
             if now >= self.serve_at or deadline > now:
                 if self._serve(now, idle=deadline > now):
                     deadline = now  # a message may have brought work, such as a sink's batch to write
