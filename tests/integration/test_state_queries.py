@@ -4,9 +4,12 @@ import json
 from concurrent.futures import ThreadPoolExecutor
 from threading import Event
 
+import pytest
+
 from kit.players import scoring
-from rainband import Client, LocalCluster
+from rainband import Client, LocalCluster, MapState, Refused, StatefulBolt, TopologyBuilder
 from rainband.cli.main import run
+from rainband.sources import IterableSpout
 
 ROWS = [(f"p{n}", n + 1) for n in range(2500)]
 
@@ -44,3 +47,23 @@ def test_no_answer_is_wrong_or_missing_during_a_deploy_and_a_kill(capsys):
         assert (len(lines), first["contact"]["email"]) == (len(ROWS), "***")
         assert run(["state", "games", "scores", "--all", "--nimbus", address]) == 0
         assert "'p1': points = 2" in capsys.readouterr().out.splitlines()
+
+
+def test_an_answer_of_many_slices_arrives_or_is_refused_as_too_large():
+    class Stock(StatefulBolt):
+        items = MapState()
+
+        def execute(self, tup):
+            self.items.update({n: {"sizes": {"s"}, "note": "x" * 100} for n in range(60_000)})
+
+    builder = TopologyBuilder("stock")
+    builder.set_spout("shops", IterableSpout(["large"], outputs=["shop"]))
+    builder.set_bolt("stock", Stock()).fields_grouping("shops", ["shop"])
+    with LocalCluster(processes=True, supervisors=1, slots=1) as cluster:
+        running = cluster.submit(builder.create_topology())
+        running.wait_drained(120)
+        reader = running.state_reader("stock", masked=False, timeout_s=120)
+        *unknown, large = reader.of_keys([*[[n] for n in range(20_000)], ["large"]])
+        assert (unknown, list(large["items"])) == ([{}] * 20_000, list(range(60_000)))
+        with pytest.raises(Refused, match="more than 12 MB"):
+            reader.of_keys([["large"]] * 1000)
