@@ -1,7 +1,8 @@
 """The running total from Kafka to Kafka. The result of an order is the first committed total that includes it.
 
-The benchmark shares two cores with the job and the broker, so it must stay light. Its producer batches as any other
-does by default. A delay begins when the broker has stored the order, so the time in the producer's queue is left out.
+The benchmark shares two cores with the job and the broker, so it must stay light. Its producer sends larger batches
+when the broker is slow: many small requests would queue up there for seconds. A delay begins when the broker has stored
+the order, so the time in that queue is left out.
 """
 
 from __future__ import annotations
@@ -49,7 +50,7 @@ class Orders(Traffic):
         super().__init__()
         self.servers = servers
         self.source = source
-        self.producer = Producer({"bootstrap.servers": servers, "log_level": 0})
+        self.producer = Producer({"bootstrap.servers": servers, "max.in.flight": self.partitions, "log_level": 0})
         reading = {"group.id": "check", "isolation.level": "read_committed", "enable.auto.commit": False}
         self.consumer = Consumer({"bootstrap.servers": servers, "fetch.wait.max.ms": 5, **reading})
         self.consumer.assign([TopicPartition(results, 0, 0)])

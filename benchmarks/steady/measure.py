@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import statistics
 import sys
 import tempfile
@@ -19,6 +20,7 @@ from benchmarks.steady.traffic import Figures
 from rainband.build import optimisation
 
 EXACT, EARLY = "exactly-once", "at-least-once"
+QUIX_COMMIT_S = 5.0  # its default
 GUARANTEES = {
     "stream": EXACT,
     "stream-at-least-once": EARLY,
@@ -45,6 +47,8 @@ def run_on_kafka(
     engine, guarantee = form.partition("-")[0], GUARANTEES[form]
     if engine in PEERS:
         program = f"on_{engine}.py"
+        if form == "quix-exactly-once":  # or its delay would depend on where the window lies between two commits
+            seconds = QUIX_COMMIT_S * math.ceil(seconds / QUIX_COMMIT_S)
         after = [guarantee] if engine == "quix" else []
         return kafka.run(broker, program, [str(python_with(*PEERS[engine])), program], after, seconds, traffic)
     if engine == "loop":
