@@ -15,10 +15,11 @@ from rainband.cli import options
 from rainband.cli.deploy_checks import point_to_rollback, print_dry_run, report_passed, report_settings, roll_back
 from rainband.cli.failures import FirstErrors, describe_error
 from rainband.cli.from_storm import StormTarget, storm_options
+from rainband.cli.if_changed import find_running_plan, make_fingerprint
 from rainband.cli.loading import TIMEOUT_HELP, wait_through_loading
 from rainband.cli.output import keeping_warnings, one_line, print_error, print_json, print_note, print_text
 from rainband.cli.progress import replace_progress
-from rainband.cli.requirements import install_requirements, requirements_options, with_requirements
+from rainband.cli.requirements import NONE, install_listed, list_requirements, requirements_options, with_requirements
 from rainband.cli.shutdowns import ShutdownWatch
 from rainband.cli.sql_files import is_sql_file, load_sql_topology
 from rainband.cli.upload import (
@@ -144,6 +145,8 @@ def state_options(command: Callable[..., Any]) -> Callable[..., Any]:
 @click.option("--project", type=click.Path(exists=True, file_okay=False), metavar="DIR",
               help="Directory to upload. It must contain the code, and workers run in a copy of it.")
 @click.option("--replace", is_flag=True, help="Replace the running topology; keep its state and positions.")
+@click.option("--if-changed", is_flag=True, help="With --replace: do nothing if the same was submitted last.")
+@click.option("--revision", default="", metavar="TEXT", help="Any other input for --if-changed to compare.")
 @click.option("--from", "start_from", metavar="FILE", help="Resume from this savepoint.")
 @click.option("--dry-run", is_flag=True, help="Show what would resume, start over or be rejected; change nothing.")
 @click.option("--verify", "verify_s", type=options.Duration(click.FloatRange(0, 86_400, min_open=True)),
@@ -152,6 +155,7 @@ def state_options(command: Callable[..., Any]) -> Callable[..., Any]:
 @inactive_option
 @state_options
 @click.option("--skip-unloadable", is_flag=True, help="Discard the stored values that the new code cannot load.")
+@click.option("--once", metavar="NAME", help="Drop, rename or skip state only in the first deploy with this name.")
 @requirements_options
 @options.wait_option
 @options.workers_option
@@ -167,6 +171,8 @@ def submit_command(
     name: str | None,
     project: str | None,
     replace: bool,
+    if_changed: bool,
+    revision: str,
     start_from: str | None,
     dry_run: bool,
     verify_s: float | None,
@@ -175,6 +181,7 @@ def submit_command(
     drop_state: tuple[str, ...],
     rename_state: tuple[str, ...],
     skip_unloadable: bool,
+    once: str | None,
     requirements: tuple[str, ...],
     wheels: str | None,
     wait_s: float | None,
@@ -204,6 +211,9 @@ def submit_command(
 
     State belongs to a component and an attribute. If the new topology lacks either, it is rejected until you drop or
     rename that state. It is also rejected if it cannot load a stored value, unless you add --skip-unloadable.
+
+    --if-changed compares the project's files, the arguments, the settings, the requirements as they are written and the
+    release of rainband with those of the last submit. If they are the same, the topology stays as operators left it.
     """
     from rainband.client.running import crash_loop
     from rainband.client.verification import watch
@@ -211,16 +221,23 @@ def submit_command(
     from rainband.packaging.environment import recording_variables
     from rainband.packaging.left_behind import modules_left_behind, recording_imports
     from rainband.records.checkpoints import EVERYTHING
+    from rainband.records.deploys import Submission
     from rainband.topology.plan import Plan
 
     if verify_s is not None and inactive:
         raise UsageError("--verify cannot check a topology whose spouts are paused", "Leave out --inactive")
     if verify_strict and verify_s is None:
         raise UsageError("--verify-strict needs --verify", "Add --verify SECONDS")
+    if if_changed and not replace:
+        raise UsageError("--if-changed needs --replace", "Add --replace")
+    if if_changed and not once and (drop_state or rename_state or skip_unloadable):
+        what = "with --if-changed, each later change would drop, rename or skip that state again"
+        raise UsageError(what, "Name this version with --once NAME")
     renamed = parse_renames(rename_state)
     package_warnings: list[str] = []
     with silence_user_code(as_json):
-        pinned = install_requirements(target, requirements, wheels, package_warnings, submitting=True)
+        listed = list_requirements(target, requirements, wheels, package_warnings, submitting=True)
+        pinned = install_listed(listed)
         with recording_variables(target) as variables, recording_imports() as imports:
             topology = load_target(target, arguments, topology_settings(config_file, settings, workers), name, storm)
         if project is not None:
@@ -236,14 +253,37 @@ def submit_command(
     warn: Callable[[str], None] = warnings.append if as_json else print_note
     caution = warn if as_json else report  # for warnings that belong to the report on stdout
     left_behind = modules_left_behind(topology, uploaded, imports) if uploaded else []
+    sent: dict[str, object]
     sent = {"project": uploaded and str(uploaded), "warnings": warnings, "not_imported_by_workers": left_behind}
+    running_plan = find_running_plan(client, topology.name) if replace else None
+    last_submission = running_plan.submitted if running_plan else Submission()
+    if once in last_submission.state_changes:
+        report(f"the state changes of {once} were applied by an earlier deploy, and are not repeated")
+        drop_state = ()
+        renamed = {}
+        skip_unloadable = False
+        once = None
+    fingerprint = make_fingerprint(
+        topology, target=target, arguments=arguments, project=uploaded, requirements=listed, revision=revision
+    )
+    if if_changed:
+        sent["unchanged"] = not once and fingerprint == last_submission.fingerprint
+        if sent["unchanged"]:
+            report(f"{topology.name} is unchanged since its last submit, and was left as it is")
+            if as_json:
+                print_json({"name": topology.name, **sent})
+            return 0
+    had_requirements = running_plan is not None and running_plan.config.get("topology.requirements")
+    if had_requirements and not topology.plan.config.get("topology.requirements") and NONE not in requirements:
+        warn(
+            f"warning: the running version of {topology.name} has requirements, but the new one has none, so its "
+            f"workers will lack those packages. Pass --requirements FILE again, or --requirements {NONE} to confirm"
+        )
     if dry_run:
         found = client.dry_run(
             topology, replace=replace, start_from=start_from, drop_state=drop_state, rename_state=renamed,
             skip_unloadable=skip_unloadable,
         )  # fmt: skip
-        is_replacing = replace and stopped_at(client, topology.name) is not None
-        running_plan = Plan.decode(client.topology(topology.name).summary().plan) if is_replacing else None
         report(f"would upload {describe_upload(uploaded)}")
         print_left_behind(left_behind, report)
         changes = report_settings(running_plan, topology.plan, report, caution)
@@ -264,6 +304,7 @@ def submit_command(
         running = client.submit(
             topology, replace=replace, wait_s=wait_s, start_from=start_from, drop_state=drop_state,
             rename_state=renamed, skip_unloadable=skip_unloadable, active=not inactive,
+            submission=Submission(fingerprint, (once,) if once else ()),
         )  # fmt: skip
     verb = "accepted" if before is None or not replace else "replaced"
     report(f"{running.name} {verb} after {elapsed_s():.1f} s")

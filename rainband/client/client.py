@@ -18,7 +18,7 @@ from rainband.durations import Seconds, in_seconds
 from rainband.errors import TopologyUnreadable
 from rainband.messaging.keys import Keys
 from rainband.messaging.rpc import TIMEOUT_S, RpcClient
-from rainband.records.deploys import Outcome
+from rainband.records.deploys import Outcome, Submission
 from rainband.records.drains import Drain
 from rainband.records.requests import GetCluster, GetTopology, ListTopologies, Request, Response
 from rainband.records.statistics import ClusterSummary, Topologies, TopologySummary
@@ -64,6 +64,7 @@ class Client:
         skip_unloadable: bool = False,
         project: Path | str | None = None,
         progress: Callable[[int, int], None] | None = None,
+        submission: Submission | None = None,
     ) -> Running:
         """Upload the topology with its code and start it. Returns as soon as Nimbus has accepted it.
 
@@ -81,8 +82,8 @@ class Client:
 
         `config` overrides the topology's own settings. `sources` supplies rows to use in place of the real spouts.
         `project` is the code directory to upload (default: the directory of the file that built the topology).
-        `progress(sent, total)` is called with byte counts. Raises InvalidTopology, InvalidConfig, TopologyExists or
-        VersionMismatch.
+        `progress(sent, total)` is called with byte counts. `submission` is what `rainband submit --if-changed` will
+        compare. Raises InvalidTopology, InvalidConfig, TopologyExists or VersionMismatch.
         """
         from rainband.topology.graph import checked_topology
 
@@ -96,7 +97,7 @@ class Client:
         done = submit(
             self._rpc, topology, active=active, replace=replace, wait_s=in_seconds(wait_s), start_from=start_from,
             adjustments=Adjustments(drop_state, rename_state or {}, skip_unloadable), project=project,
-            progress=progress,
+            progress=progress, submission=submission,
         )  # fmt: skip
         if replace:
             running.wait_replaced(done.topology_id)

@@ -18,7 +18,7 @@ from typing import TypeVar
 from msgspec.structs import replace
 
 from rainband.client.blobs import Control, expect, is_uploaded
-from rainband.client.kept_settings import with_kept_settings
+from rainband.client.kept_settings import with_kept_settings, with_state_changes_of
 from rainband.client.savepoints import POLL_MAX_S, Adjustments, take_over_state
 from rainband.errors import NotUploaded, Refused, SavepointOutdated, TopologyNotFound, TopologyUnreadable, WireError
 from rainband.records.checkpoints import Checkpoint
@@ -45,6 +45,8 @@ def deploy(control: Control, request: Submit, adjustments: Adjustments, pause: C
     """Complete `request` with the state that it starts from, and send it. Raises Refused."""
     if request.replace:
         request = with_kept_settings(control, request)
+    elif request.start_from is not None and request.start_from.plan:
+        request = with_state_changes_of(Plan.decode(request.start_from.plan), request)
     if request.replace or Plan.decode(request.plan).config.get("topology.requirements"):
         check_load(control, request.plan, None, lambda: pause(POLL_MAX_S))
     attempt = partial(_hand_over, control, request, adjustments, pause)

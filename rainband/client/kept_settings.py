@@ -37,8 +37,19 @@ def with_kept_settings(control: Control, request: Submit) -> Submit:
         running = Plan.decode(expect(control.call(GetTopology(request.name)), TopologySummary).plan)
         plan = Plan.decode(request.plan)
         if kept := kept_settings(running.config, plan.config):
-            return replace(request, plan=replace(plan, config={**plan.config, **kept}).encode())
+            request = replace(request, plan=replace(plan, config={**plan.config, **kept}).encode())
+        if not request.rollback_to:
+            request = with_state_changes_of(running, request)
     return request
+
+
+def with_state_changes_of(earlier: Plan, request: Submit) -> Submit:
+    """Add the names of the state changes that the `earlier` version has had, so that none is applied again."""
+    if not earlier.submitted.state_changes:
+        return request
+    plan = Plan.decode(request.plan)
+    names = tuple(dict.fromkeys([*earlier.submitted.state_changes, *plan.submitted.state_changes]))
+    return replace(request, plan=replace(plan, submission=replace(plan.submitted, state_changes=names)).encode())
 
 
 @dataclass(frozen=True)

@@ -21,6 +21,7 @@ from rainband.client.savepoints import (
     POLL_FIRST_S,
     POLL_GROWTH,
     POLL_MAX_S,
+    UNCHANGED,
     Adjustments,
     check_path,
     take_savepoint,
@@ -415,12 +416,30 @@ class Running:
         """
         if with_state and (drop_state or rename_state):
             raise UsageError("a version's own state needs no dropping or renaming", "Remove these options")
+        adjustments = Adjustments(drop_state, rename_state or {})
+        return self._roll_back(to, with_state=with_state, wait_s=wait_s, adjustments=adjustments, active=active)
+
+    def _roll_back(
+        self,
+        to: int | None = None,
+        *,
+        with_state: bool = False,
+        wait_s: Seconds | None = None,
+        adjustments: Adjustments = UNCHANGED,
+        active: bool = True,
+        undoes_submit: bool = False,
+    ) -> Version:
+        """Roll back. Unless it `undoes_submit`, the running version remains the one that was last submitted."""
         kept = rollback_target(self._control, self.name, to, with_state)
+        plan = kept.plan
+        if not undoes_submit:
+            submission = Plan.decode(self.summary().plan).submission
+            if submission != Plan.decode(plan).submission:
+                plan = replace(Plan.decode(plan), submission=submission).encode()
         request = Submit(
-            self.name, kept.plan, token=secrets.token_hex(16), replace=True, wait_s=check_seconds(in_seconds(wait_s)),
+            self.name, plan, token=secrets.token_hex(16), replace=True, wait_s=check_seconds(in_seconds(wait_s)),
             rollback_to=kept.version.number, with_state=with_state, active=active,
         )  # fmt: skip
-        adjustments = Adjustments(drop_state, rename_state or {})
         self.wait_replaced(deploy(RetryingControl(self._control), request, adjustments, self._pause).topology_id)
         return kept.version
 

@@ -8,13 +8,15 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
+from msgspec import structs
+
 from rainband.client.blobs import Control, RetryingControl, is_uploaded, upload
 from rainband.client.deploys import check_load, deploy
 from rainband.client.previews import expected_savepoint, fitting_form, outcomes
 from rainband.client.running import check_seconds, sleep
 from rainband.client.savepoints import POLL_MAX_S, UNCHANGED, Adjustments, upload_start_savepoint
 from rainband.errors import NotCopied, NotUploaded, Refused, TopologyExists
-from rainband.records.deploys import CheckLoad, CopyEarly, Outcome
+from rainband.records.deploys import CheckLoad, CopyEarly, Outcome, Submission
 from rainband.records.requests import Done, Request, Response, Submit
 from rainband.topology.graph import Topology
 
@@ -33,6 +35,7 @@ def submit(
     project: Path | str | None = None,
     progress: Callable[[int, int], None] | None = None,
     pause: Callable[[float], None] = sleep,
+    submission: Submission | None = None,
 ) -> Done:
     """Pack the topology, upload what Nimbus does not have, and submit it. `pause` waits while a savepoint is taken."""
     from rainband.packaging.bundle import pack
@@ -42,6 +45,8 @@ def submit(
     name = topology.name
     topology = fitting_form(topology, lambda: expected_savepoint(control, name) if replace else savepoint, adjustments)
     plan, bundle = pack(topology, Path(project) if project is not None else topology.project)
+    if submission is not None:
+        plan = structs.replace(plan, submission=submission)
     request = Submit(
         topology.name, plan.encode(), active=active, token=secrets.token_hex(16), replace=replace, wait_s=wait_s,
         start_from=savepoint,

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from rainband.client.running import Running
+from rainband.client.savepoints import Adjustments
 from rainband.errors import NotReached, Refused
 from rainband.records.deploys import Version
 from rainband.records.health import Verdict
@@ -62,7 +63,7 @@ def undo(running: Running, before: Plan, renamed: Mapping[str, str], *, has_drop
     ]
     if not has_dropped:
         try:
-            return running.rollback(drop_state=added, rename_state=back), False
+            return running._roll_back(adjustments=Adjustments(added, back), undoes_submit=True), False
         except Refused:
             pass
-    return running.rollback(with_state=True), True
+    return running._roll_back(with_state=True, undoes_submit=True), True

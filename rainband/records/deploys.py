@@ -85,6 +85,16 @@ class Outcome(Record, frozen=True):
     reason: str = ""
 
 
+class Submission(Record, frozen=True):
+    """What was last submitted under a topology's name. A rollback or a rebalance keeps it.
+
+    `fingerprint` is what `submit --if-changed` compares. `state_changes` are the names that `submit --once` has used.
+    """
+
+    fingerprint: str = ""
+    state_changes: tuple[str, ...] = ()
+
+
 class Version(Record, frozen=True):
     """One version of a topology. The first has the `number` 1, and each replace or rollback makes the next.
 

@@ -266,6 +266,8 @@ def test_members_of_a_workspace_reach_the_workers(tmp_path):
         done = submit("--requirements", "uv.lock", "--replace")
         assert done.returncode == 0, done.stderr
         wait(lambda: seen.read_text() == "edited without a new version")
+        (root / "app" / "job.py").write_text(JOB.format(seen=str(seen)).partition("///\n")[2].replace("greeting", "os"))
+        assert "has requirements, but the new one has none" in submit("--replace", "--dry-run").stderr
 
 
 @pytest.mark.usefixtures("offline")
