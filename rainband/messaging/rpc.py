@@ -98,6 +98,11 @@ class RpcServer:
         self.address = f"{host}:{self.port}"
         self._bell = WakeUp()
 
+    def listen_on_loopback(self) -> None:
+        """Accept connections to 127.0.0.1 too, unless that port is taken, or this server has it already."""
+        with suppress(zmq.ZMQError):
+            self._router.bind(endpoint("127.0.0.1", self.port))
+
     def poll(self, timeout_s: float, also: Sequence[Socket | int] = ()) -> list[tuple[bytes, int, Request]]:
         """Requests as (peer, request id, request). Waits up to `timeout_s` for one, for `also`, or for `wake`."""
         found: list[tuple[bytes, int, Request]] = []

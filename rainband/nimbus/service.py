@@ -19,8 +19,10 @@ from rainband.config.settings import Config
 from rainband.config.sources import expand_home
 from rainband.errors import ClusterUnavailable, InvalidTopology, RainbandError, StoreError, SupervisorReplaced
 from rainband.host.disk_space import disk_space
+from rainband.host.pods import is_in_pod, read_revision
 from rainband.messaging.keys import cluster_keys
 from rainband.messaging.rpc import RpcServer, error_of, failure_of
+from rainband.messaging.sockets import is_loopback
 from rainband.nimbus.bundle_replication import (
     COPY_S,
     BundleCopied,
@@ -104,6 +106,8 @@ class NimbusService:
         except BaseException:
             opened.store.close()
             raise
+        if is_in_pod() and not is_loopback(config["nimbus.host"]):
+            server.listen_on_loopback()  # where `kubectl port-forward` connects
         given = clock if clock is not None else SystemClock()
         expiry_s = config["nimbus.upload.expiry.secs"]
         make_copies = partial(
@@ -375,6 +379,8 @@ class NimbusService:
             self._log(request, response, self._nimbus, now)
             if isinstance(response, ClusterSummary) and self.config["nimbus.state"] != "memory":
                 response = msgspec.structs.replace(response, disk=disk_space(expand_home(self.config["state.dir"])))
+            if isinstance(response, ClusterSummary):
+                response = msgspec.structs.replace(response, revision=read_revision())
             if isinstance(request, StateCopied) and self._elsewhere():  # a submit would wait for that in the pause
                 for digest in request.digests.values():
                     self._copy(digest)

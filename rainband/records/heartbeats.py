@@ -325,6 +325,7 @@ class SupervisorHeartbeat(Record, frozen=True, tag="heartbeat"):
     worker_env: tuple[str, ...] = ()
     is_cold_start: bool | None = None  # it adopted no workers, and every reply since has said `is_restarting`
     processes: tuple[SlotProcess, ...] = ()
+    revision: str = ""  # of its pod: see host/pods.py
 
 
 class HeartbeatReply(Record, frozen=True, tag="heartbeat_reply"):

@@ -343,6 +343,7 @@ class SupervisorSummary(Record, frozen=True):
     draining: bool = False  # it gets no new workers, and is drained once no slot is `used`
     disk: DiskSpace | None = None
     worker_env: tuple[str, ...] = ()  # the names of its workers' environment variables, except secrets
+    revision: str = ""  # the Helm chart's digest of its pod
 
 
 class ClusterSummary(Record, frozen=True, tag="cluster"):
@@ -361,3 +362,4 @@ class ClusterSummary(Record, frozen=True, tag="cluster"):
     settings: dict[str, Any] = {}
     leading_s: float = 0.0
     disk: DiskSpace | None = None  # of the leader
+    revision: str = ""  # the Helm chart's digest of the leader's pod

@@ -35,6 +35,7 @@ from rainband.host.control import ControlServer
 from rainband.host.disk_space import disk_space
 from rainband.host.heartbeat_budget import PositionTurns
 from rainband.host.messages import Assign, ToWorker
+from rainband.host.pods import is_in_pod, read_revision
 from rainband.host.sent_files import have_sent
 from rainband.logs.output import own_output
 from rainband.messaging.keys import Keys, key_file
@@ -263,6 +264,11 @@ class Supervisor:
                 process.close()
             else:
                 controller.adopt(process, record, now)
+        # A pod that stops in an orderly way ends its workers first, and deletes their records.
+        for port, record in records.items() if is_in_pod() else ():
+            controller = self.controllers.get(port)
+            if controller is not None and controller.process is None and self.assignment(record.topology):
+                controller.record_container_restart(record)
 
     def _pass(self) -> None:
         now = self.clock.now()
@@ -447,6 +453,7 @@ class Supervisor:
             resources=self.resources,
             worker_env=processes.public_names(self.shares.whole_host),
             disk=self.disk_space,
+            revision=read_revision(),
             answers=answers,
             load_results=self.load_checker.results(),
         )

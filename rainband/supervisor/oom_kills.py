@@ -33,7 +33,9 @@ def counter_file(groups: str) -> Path | None:
     for line in groups.splitlines():
         number, controllers, path = line.split(":", 2)
         if "memory" in controllers.split(","):
-            return GROUPS / "memory" / path.lstrip("/") / "memory.oom_control"
+            # Without a cgroup namespace, a container is told the host's path, but has its own group at the root.
+            group = GROUPS / "memory" / path.lstrip("/")
+            return (group if group.is_dir() else GROUPS / "memory") / "memory.oom_control"
         if number == "0" and (GROUPS / path.lstrip("/") / "memory.events").exists():
             return GROUPS / path.lstrip("/") / "memory.events"
     return None

@@ -329,6 +329,15 @@ class SlotController:
         self._remember(record)
         self.feed(slot.WorkerAdopted(record.topology, process.pid), now)
 
+    def record_container_restart(self, record: WorkerRecord) -> None:
+        """Report a worker that was killed together with the previous supervisor. Nobody else has seen it end."""
+        text = (
+            f"worker {record.identity.pid} ended: its container was killed and restarted. If it exceeded its memory "
+            f"limit, `kubectl describe pod {self.supervisor.disk.memory.supervisor}` shows OOMKilled"
+        )
+        logger.warning("slot %d: %s", self.port, text, extra={"origin": Origin(topology_in(record.topology))})
+        self.errors.append(ErrorRecord(SYSTEM, 0, self.supervisor.host, self.port, self.supervisor.wall(), text))
+
     def _remember(self, record: WorkerRecord | None) -> None:
         if record is None:
             self.supervisor.disk.memory.workers.pop(self.port, None)

@@ -322,6 +322,7 @@ class SupervisorRegistry:
                     resources=beat.resources or {},
                     disk=beat.disk,
                     worker_env=beat.worker_env,
+                    revision=beat.revision,
                 )
                 for name, beat in sorted(self._newest.items())
             ]

@@ -31,6 +31,7 @@ from rainband.records.placement import TopologyStatus
 
 KEY = "drained"
 LOOK_S = 1.0
+RECONNECT_S = 45.0  # a stop hook can reach a new Nimbus before its supervisor does, whose DNS answer is cached
 RETRY_S = 300.0  # each try pauses the spouts
 
 Drained = dict[str, int | None]
@@ -65,7 +66,8 @@ class Drains:
             if request.action == "begin":
                 self._begin(name, request.stopping)
         except Refused:
-            if is_early:
+            may_be_unheard = request.stopping and now < self._registry.liveness.began + RECONNECT_S
+            if is_early or may_be_unheard:
                 return DrainProgress(request.supervisor, is_early=True)
             raise
         if request.action == "undo":

@@ -202,6 +202,13 @@ def test_a_drain_outlives_nimbus_and_only_a_stopping_one_ends_with_a_restart(sto
     assert nimbus.handle(GetTopology("wc"), 10.0, WALL).status == status
 
 
+def test_a_stop_hook_waits_for_a_supervisor_that_has_not_found_the_new_nimbus_yet():
+    nimbus = leader(MemoryStore())
+    assert nimbus.handle(Drain("a", stopping=True), 30.0, WALL).is_early
+    assert "there is no supervisor" in nimbus.handle(Drain("a"), 30.0, WALL).message
+    assert "there is no supervisor" in nimbus.handle(Drain("a", stopping=True), 60.0, WALL).message
+
+
 def test_a_rolling_upgrade_does_not_mix_versions():
     old, new = {"rainband": "1.0.0"}, {"rainband": "1.1.0"}
     beats = [heartbeat("a", ports=(1,), packages=old), heartbeat("b", ports=(1,), packages=old)]
