@@ -16,7 +16,8 @@ keys:
   existingSecret: ""
 
 # An account of your own, for example with a cloud role. rainband never calls the Kubernetes API.
-# Workers get the role's variables only with a setting such as supervisor.worker.env: "AWS_*".
+# Each role can name another one. Workers get the variables of a cloud role only with a setting such as
+# supervisor.worker.env: "AWS_*".
 serviceAccountName: ""
 
 # These two meet the restricted Pod Security Standard.
@@ -37,8 +38,10 @@ zookeeper:
   # Set autopurge.purgeInterval=1 on its servers. Otherwise their transaction logs grow until the disk is full.
   url: ""
 
-# nimbus, supervisor and ui also take config, env, volumes, volumeMounts, podAnnotations, podLabels, nodeSelector,
-# tolerations, affinity and priorityClassName.
+# nimbus, supervisor, ui, pools and jobs also take config, image, serviceAccountName, env, volumes, volumeMounts,
+# podAnnotations, podLabels, nodeSelector, tolerations, affinity, priorityClassName and podPatch.
+# podPatch is merged into the pod's template, so it has `metadata` and `spec`. Containers, volumes and variables are
+# merged by name. The main container is named nimbus, supervisor, ui or submit.
 nimbus:
   # More than one need zookeeper.url.
   replicas: 1
@@ -66,6 +69,23 @@ supervisor:
 
 # Further kinds of supervisors by name, each with what differs from `supervisor`.
 pools: {}
+
+# Topologies by name. Once the pods have rolled out, each upgrade submits the new ones and deploys the changed ones,
+# with their state. One that you remove here keeps running.
+jobs: {}
+#  orders:
+#    target: orders.py              # FILE[:NAME] or MODULE[:NAME], as for `rainband submit`
+#    files: {orders.py: "..."}      # its project. Or name an `image` with the code, and a `workingDir`
+#    name: ""                       # of the topology, if it differs from the key
+#    args: []
+#    config: {topology.workers: 2}
+#    requirements: [requirements.txt]
+#    options: [--verify=30]         # further options of `rainband submit`
+#    stateChanges:                  # applied only by the first deploy with this version
+#      {version: v2, drop: [count.old], rename: {count.sum: count.total}, skipUnloadable: false}
+
+# Values for the pods of all jobs and for the one that waits for the rollout, such as resources or tolerations.
+jobDefaults: {}
 
 ui:
   enabled: true
@@ -96,6 +116,12 @@ ui:
     interval: 30s
     # The entry of the tokens' Secret that Prometheus sends. With existingSecret, add a token of the role read to it.
     tokenKey: read
+
+monitoring:
+  # rainband's alert rules, as a PrometheusRule with the labels by which your Prometheus selects rules.
+  alerts: {enabled: false, labels: {}}
+  # rainband's Grafana dashboard, as a ConfigMap. Without labels, it gets grafana_dashboard: "1".
+  dashboard: {enabled: false, labels: {}}
 
 # Lets only the pods of this release connect to each other, and the peers below. It does not limit outgoing connections.
 networkPolicy:

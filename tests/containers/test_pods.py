@@ -56,7 +56,7 @@ class Pods:
         ]
         file = self.directory / f"{name}.yaml"
         file.write_text(yaml.safe_dump({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}))
-        network = f"pods:ip={address},alias={name}.{name.rpartition('-')[0]}.default.svc"
+        network = f"pods:ip={address},alias={name}.{name.rpartition('-')[0]}.default.svc,alias={name}.default.svc"
         self.engine.run("podman", "kube", "play", "--network", network, file)
 
     def wait_until_ready(self, name):

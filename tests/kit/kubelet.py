@@ -150,12 +150,17 @@ class Pod:
                 return str(self.volumes[mounted["name"]] / Path(value).relative_to(mounted["mountPath"]))
         assert not value.startswith("/"), f"{value} is on no volume"
         value = re.sub(rf"([\w-]+)\.([\w-]+)\.{self.kubelet.namespace}\.svc", self._resolve, value)
+        value = re.sub(rf"([\w-]+)\.{self.kubelet.namespace}\.svc", self._resolve_service, value)
         return value.replace("0.0.0.0", self.address)
 
     def _resolve(self, name):
         pod, service = name.groups()
         assert self.kubelet.call("GET", f"services/{service}")["spec"]["clusterIP"] == "None"
         return nimbus_address(pod)
+
+    def _resolve_service(self, name):
+        selector = self.kubelet.call("GET", f"services/{name[1]}")["spec"]["selector"]
+        return nimbus_address(selector["statefulset.kubernetes.io/pod-name"])
 
 
 def nimbus_address(pod):

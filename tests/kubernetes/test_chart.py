@@ -137,6 +137,13 @@ def test_several_nimbuses_and_a_pool(release, tmp_path):
         ("supervisor.slots=0", "slots"),
         ("ui.ingress.enabled=true", "ui.ingress.host"),
         ("ui.enabled=false,ui.serviceMonitor.enabled=true", "ui.enabled"),
+        (r"config.nimbus\.versions\.keep=3", 'no setting "nimbus.versions.keep"'),
+        (r"pools.gpu.config.log\.format=jsno", "log.format must be one of"),
+        (r"nimbus.config.nimbus\.versions\.kept=-1", "must be a whole number"),
+        ("supervisor.podPatch.spec.containers[0].name=supervsor", "has no image"),
+        ("jobs.a.target=a.py,jobs.a.options={--drop-state=count}", "Use stateChanges"),
+        ("jobs.a.target=a.py,jobs.a.stateChanges.drop={count}", "version"),
+        ("jobs.a.target=a.py,jobs.b.target=b.py,jobs.b.name=a", "same name"),
         ("ui.proxy.image=login", "ports"),
         ("ui.proxy.image=login,ui.proxy.ports[0].containerPort=6680", "different ports"),
     ],
@@ -208,3 +215,68 @@ def test_the_image_has_this_version(plane):
     specs = [one.get("spec", {}) for one in yaml.safe_load_all(plane.helm("template", CHART).stdout)]
     images = [spec["template"]["spec"]["containers"][0]["image"] for spec in specs if "template" in spec]
     assert images == [f"rainband:{VERSION}"] * 3
+
+
+def render(plane, tmp_path, values):
+    """Return the chart's objects by kind and name."""
+    (tmp_path / "values.yaml").write_text(values)
+    documents = yaml.safe_load_all(plane.helm("template", "own", CHART, "-f", tmp_path / "values.yaml").stdout)
+    return {(document["kind"], document["metadata"]["name"]): document for document in documents if document}
+
+
+ADAPTED = """
+serviceAccountName: cloud
+ui: {serviceAccountName: ""}
+nimbus: {serviceAccountName: store}
+supervisor:
+  podPatch:
+    metadata: {labels: {team: shop}}
+    spec:
+      containers:
+        - {name: supervisor, envFrom: [{configMapRef: {name: shop}}], volumeMounts: [{name: tmp, mountPath: /cache}]}
+        - {name: sql-proxy, image: proxy}
+pools:
+  gpu:
+    image: {repository: cuda}
+    podPatch:
+      spec:
+        runtimeClassName: nvidia
+        topologySpreadConstraints: [{maxSkew: 2, topologyKey: zone, whenUnsatisfiable: DoNotSchedule}]
+"""
+
+
+def test_pods_are_adapted_by_role_and_by_patch(plane, tmp_path):
+    objects = render(plane, tmp_path, ADAPTED)
+    pods = {name: made["spec"]["template"] for (_, name), made in objects.items() if "template" in made.get("spec", {})}
+    accounts = {name: pod["spec"].get("serviceAccountName") for name, pod in pods.items()}
+    assert accounts == {"own-nimbus": "store", "own-supervisor": "cloud", "own-supervisor-gpu": "cloud", "own-ui": None}
+    plain, gpu = pods["own-supervisor"]["spec"], pods["own-supervisor-gpu"]["spec"]
+    assert ("runtimeClassName" in plain, gpu["runtimeClassName"]) == (False, "nvidia")
+    assert [spread["topologyKey"] for spread in gpu["topologySpreadConstraints"]] == ["zone"]
+    assert pods["own-supervisor-gpu"]["metadata"]["labels"]["team"] == "shop"
+    for pod, image in (plain, "rainband"), (gpu, "cuda"):
+        main, sidecar = pod["containers"]
+        assert (main["image"], main["envFrom"]) == (f"{image}:{VERSION}", [{"configMapRef": {"name": "shop"}}])
+        assert [mount["mountPath"] for mount in main["volumeMounts"]][-2:] == ["/tmp", "/cache"]
+        assert sidecar["securityContext"] == main["securityContext"]
+
+
+def test_jobs_keep_their_text_and_do_not_restart_the_daemons(plane, tmp_path):
+    text = "print('{{ .Values }}', \"é\")\n\t# ---\n"
+    job = {"target": "a.py", "files": {"a.py": text}, "args": ["a: b", 20000000], "config": {"app.limit": 20000000}}
+    secrets = {"keys": {"existingSecret": "key"}, "ui": {"existingSecret": "tokens"}}
+    without = render(plane, tmp_path, yaml.safe_dump(secrets))
+    objects = render(plane, tmp_path, yaml.safe_dump({**secrets, "jobs": {"a": job}}))
+    assert objects.items() >= without.items()
+    assert list(objects["ConfigMap", "own-submit-a"]["data"].values()) == [text]
+    (container,) = objects["Job", "own-submit-a"]["spec"]["template"]["spec"]["containers"]
+    assert container["args"][-5:] == ["-c", "app.limit=20000000", "--", "a: b", "20000000"]
+
+
+def test_alert_rules_and_the_dashboard_can_be_installed(plane, tmp_path):
+    objects = render(plane, tmp_path, "monitoring: {alerts: {enabled: true}, dashboard: {enabled: true}}")
+    shipped = CHART.parents[1] / "rainband" / "ui" / "monitoring"
+    assert objects["PrometheusRule", "own-alerts"]["spec"] == yaml.safe_load((shipped / "alerts.yml").read_text())
+    dashboard = objects["ConfigMap", "own-dashboard"]
+    assert dashboard["data"]["rainband.json"] == (shipped / "grafana.json").read_text()
+    assert dashboard["metadata"]["labels"]["grafana_dashboard"] == "1"

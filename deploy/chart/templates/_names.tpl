@@ -29,9 +29,15 @@ labels:
 {{ with .Values.ui.proxy }}{{ (first .ports).containerPort }}{{ else }}{{ .Values.ui.port }}{{ end }}
 {{- end }}
 
+{{/*
+Each Nimbus has two names. The address of its own Service survives a restart, so nobody waits for cached DNS.
+The headless name also works without a service proxy.
+*/}}
 {{- define "rainband.seeds" -}}
 {{- $nimbus := printf "%s-nimbus" (include "rainband.name" .) -}}
-{{- range $number := until (int .Values.nimbus.replicas) -}}
-{{ if $number }},{{ end }}{{ $nimbus }}-{{ $number }}.{{ $nimbus }}.{{ $.Release.Namespace }}.svc:{{ $.Values.nimbus.port }}
-{{- end -}}
+{{- $suffix := printf "%s.svc:%d" .Release.Namespace (int .Values.nimbus.port) -}}
+{{- $seeds := list -}}
+{{- range until (int .Values.nimbus.replicas) }}{{ $seeds = append $seeds (printf "%s-%d.%s.%s" $nimbus . $nimbus $suffix) }}{{ end -}}
+{{- range until (int .Values.nimbus.replicas) }}{{ $seeds = append $seeds (printf "%s-%d.%s" $nimbus . $suffix) }}{{ end -}}
+{{ join "," $seeds }}
 {{- end }}

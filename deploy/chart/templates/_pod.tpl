@@ -1,11 +1,37 @@
 {{/*
-The pod of a daemon. Takes a dict: the `root`, the name of the `component`, its `values`, and what is its `own`:
-`container` (fields), `settings`, `fromPod` (settings that are fields of the pod), `volumes`, `volumeMounts`, `stopSeconds`,
-`sidecar` (a second container).
-Settings are variables, so that hooks and `kubectl exec` have them too.
+The pod of a daemon or a hook, with the user's patch. Takes a dict: the `root`, the name of the `component`, its
+`values`, and what is its `own`: `container` (fields), `name` (of that container), `settings`, `fromPod` (settings that
+are fields of the pod), `volumes`, `volumeMounts`, `stopSeconds`, `sidecar` (a second container) and `inheritedPatch`.
 */}}
 {{- define "rainband.pod" -}}
+{{- $pod := include "rainband.patchedPod" . | fromYaml -}}
+{{- $main := first $pod.spec.containers -}}
+{{- $_ := set $main "env" (append $main.env (dict "name" "RAINBAND_POD_REVISION" "value" (include "rainband.revision" .))) -}}
+{{ toYaml $pod }}
+{{- end }}
+
+{{/* A digest of such a pod, which its daemon reports to Nimbus. It changes only if the pod restarts anyway. */}}
+{{- define "rainband.revision" -}}
+{{ include "rainband.patchedPod" . | sha256sum | trunc 12 }}
+{{- end }}
+
+{{- define "rainband.patchedPod" -}}
+{{- $pod := include "rainband.basePod" . | fromYaml -}}
+{{- with $pod.Error }}{{ fail . }}{{ end -}}
+{{- range compact (list .own.inheritedPatch .values.podPatch) }}{{ include "rainband.patch" (list $pod (toJson . | fromJson)) }}{{ end -}}
+{{- range concat (rest $pod.spec.containers) ($pod.spec.initContainers | default list) -}}
+{{- if not .image }}{{ fail (printf "podPatch: the container %q of %s has no image. To change rainband's own, name it %q" .name $.component (first $pod.spec.containers).name) }}{{ end -}}
+{{- if not (hasKey . "securityContext") }}{{ $_ := set . "securityContext" $.root.Values.securityContext }}{{ end -}}
+{{- end -}}
+{{ toYaml $pod }}
+{{- end }}
+
+{{/* Settings are variables, so that hooks and `kubectl exec` have them too. */}}
+{{- define "rainband.basePod" -}}
 {{- $all := .root.Values -}}
+{{- $image := mergeOverwrite (deepCopy $all.image) (.values.image | default dict) -}}
+{{- $fields := pick $all "serviceAccountName" "imagePullSecrets" -}}
+{{- range $field, $value := pick .values "serviceAccountName" "nodeSelector" "tolerations" "affinity" "priorityClassName" }}{{ $_ := set $fields $field $value }}{{ end -}}
 {{- $shared := dict "state.dir" "/var/lib/rainband/state" "keys.dir" "/etc/rainband/keys" "nimbus.seeds" (include "rainband.seeds" .root) -}}
 {{- $shared = merge $shared (dict "log.format" "json" "log.to.output" true) -}}
 metadata:
@@ -23,7 +49,7 @@ spec:
   shareProcessNamespace: true
   terminationGracePeriodSeconds: {{ .own.stopSeconds | default 30 }}
   securityContext: {{- toYaml $all.podSecurityContext | nindent 4 }}
-  {{- range $field, $value := merge (pick $all "serviceAccountName" "imagePullSecrets") (pick .values "nodeSelector" "tolerations" "affinity" "priorityClassName") }}
+  {{- range $field, $value := $fields }}
   {{- if $value }}{{ dict $field $value | toYaml | nindent 2 }}{{ end }}
   {{- end }}
   topologySpreadConstraints:
@@ -33,9 +59,9 @@ spec:
       labelSelector:
         matchLabels: {{- include "rainband.selector" (list .root .component) | nindent 10 }}
   containers:
-    - name: {{ first .own.container.args }}
-      image: "{{ $all.image.repository }}:{{ $all.image.tag | default .root.Chart.AppVersion | toJson | trimAll "\"" }}"
-      imagePullPolicy: {{ $all.image.pullPolicy }}
+    - name: {{ .own.name | default (first .own.container.args) }}
+      image: "{{ $image.repository }}:{{ $image.tag | default .root.Chart.AppVersion | toJson | trimAll "\"" }}"
+      imagePullPolicy: {{ $image.pullPolicy }}
       {{- toYaml .own.container | nindent 6 }}
       resources: {{- toYaml .values.resources | nindent 8 }}
       securityContext: {{- toYaml $all.securityContext | nindent 8 }}
@@ -45,7 +71,7 @@ spec:
         - name: RAINBAND_{{ upper $key | replace "." "_" }}
           valueFrom: {fieldRef: {fieldPath: {{ $path }}}}
         {{- end }}
-        {{- range $key, $value := mergeOverwrite $shared (deepCopy $all.config) (.values.config | default dict) .own.settings }}
+        {{- range $key, $value := mergeOverwrite $shared (deepCopy $all.config) (.values.config | default dict) (.own.settings | default dict) }}
         - name: RAINBAND_{{ upper $key | replace "." "_" }}
           value: {{ kindIs "string" $value | ternary $value (toJson $value) | quote }}
         {{- end }}
@@ -86,7 +112,7 @@ kind: StatefulSet
 metadata: {{- include "rainband.metadata" $component | nindent 2 }}
 spec:
   serviceName: {{ include "rainband.name" .root }}-{{ .component }}
-  replicas: {{ .values.replicas }}
+  replicas: {{ int .values.replicas }}
   podManagementPolicy: Parallel
   selector:
     matchLabels: {{- include "rainband.selector" $component | nindent 6 }}
@@ -105,6 +131,9 @@ kind: PodDisruptionBudget
 metadata: {{- include "rainband.metadata" $component | nindent 2 }}
 spec:
   maxUnavailable: 1
+  {{- if semverCompare ">=1.27-0" .root.Capabilities.KubeVersion.Version }}
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  {{- end }}
   selector:
     matchLabels: {{- include "rainband.selector" $component | nindent 6 }}
 {{- end }}

@@ -17,3 +17,15 @@ settings:
 {{- end }}
 {{- $own := include "rainband.nimbus" .Values | fromYaml }}
 {{ include "rainband.statefulSet" (dict "root" . "component" "nimbus" "values" .Values.nimbus "own" $own) }}
+{{- range $number := until (int .Values.nimbus.replicas) }}
+---
+apiVersion: v1
+kind: Service
+metadata: {{- include "rainband.metadata" (list $ (printf "nimbus-%d" $number)) | nindent 2 }}
+spec:
+  publishNotReadyAddresses: true
+  selector:
+    {{- include "rainband.selector" (list $ "nimbus") | nindent 4 }}
+    statefulset.kubernetes.io/pod-name: {{ include "rainband.name" $ }}-nimbus-{{ $number }}
+  ports: [{name: nimbus, port: {{ $.Values.nimbus.port }}}]
+{{- end }}

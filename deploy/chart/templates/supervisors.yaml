@@ -41,16 +41,24 @@ volumes:
 {{- end }}
 {{- end }}
 
-{{- $pools := dict "supervisor" .Values.supervisor }}
+{{/* What rainband.pod takes for each pool, without the root, by component. */}}
+{{- define "rainband.pools" -}}
+{{- $pools := dict "supervisor" (omit .Values.supervisor "podPatch") }}
 {{- range $name, $differences := .Values.pools }}
-{{- $_ := set $pools (printf "supervisor-%s" $name) (mergeOverwrite (deepCopy $.Values.supervisor) $differences) }}
+{{- $_ := set $pools (printf "supervisor-%s" $name) (mergeOverwrite (deepCopy $pools.supervisor) $differences) }}
 {{- end }}
 {{- range $component, $values := $pools }}
 {{- $own := include "rainband.supervisor" $values | fromYaml }}
+{{- $_ := set $own "inheritedPatch" $.Values.supervisor.podPatch }}
 {{- /* Workers inherit only the variables that are named. */}}
 {{- $passed := mergeOverwrite (deepCopy $.Values.config) ($values.config | default dict) | dig "supervisor.worker.env" list | toStrings }}
 {{- range $values.env }}{{ $passed = append $passed .name }}{{ end }}
 {{- with $passed }}{{ $_ := set $own.settings "supervisor.worker.env" (join "," .) }}{{ end }}
+{{ $component }}: {{ toJson (dict "component" $component "values" $values "own" $own) }}
+{{- end }}
+{{- end }}
+
+{{- range $pool := include "rainband.pools" . | fromYaml }}
 ---
-{{ include "rainband.statefulSet" (dict "root" $ "component" $component "values" $values "own" $own) }}
+{{ include "rainband.statefulSet" (set $pool "root" $) }}
 {{- end }}
