@@ -86,6 +86,8 @@ def beams_own(modules: list[str]) -> str:
     return " ".join([BEAMS_OWN, *(f"apache_beam.{name}" for name in modules)])
 
 
+KUBELET_TOOLS = "kubernetes-server=1.34 kubernetes-node=1.34 kubernetes-client=1.34"
+KUBELET_TOOLS += " kubernetes-helm etcd coredns docker-compose"
 OPTIONAL = {
     "stores": f"make .venv/stores; {LONG} {BUILT} {BY_FILE} --timeout=1800 tests/stores",
     "models": f"make .venv/models; {BUILT} --timeout=1200 tests/models",
@@ -95,6 +97,7 @@ OPTIONAL = {
     "editor": f"{LONG} {BUILT} {BY_FILE} tests/integration/test_editor*.py",
     "kubernetes": conda_tools("kubernetes", "kubernetes-server=1.34 etcd kubernetes-helm")
     + f"{BUILT} tests/kubernetes",
+    "kubelet": conda_tools("kubelet", KUBELET_TOOLS) + f"{BUILT} tests/kubelet",
     "proxy": f"""{BIN}/uv venv --quiet --allow-existing --python {BIN}/python .venv/oidc
         {BIN}/uv pip install --quiet --python .venv/oidc/bin/python oidc-provider-mock 'authlib<1.7'
         PATH="$PATH:$PWD/.venv/oidc/bin" {BUILT} tests/proxy""",
@@ -105,6 +108,7 @@ NEEDS = {
     "stores": "mvn",
     "models": "micromamba",
     "kubernetes": "micromamba",
+    "kubelet": "micromamba",
     "proxy": "/usr/sbin/apache2",
     "containers": "podman",
 }
@@ -183,6 +187,9 @@ def chosen(commands: dict[str, str], name: str) -> str:
 
 def steps_of(suite: str, arguments: list[str]) -> list[Step]:
     what = arguments[0] if arguments else ""
+    if suite == "with" and what == "kubelet" and not shutil.which("micromamba"):
+        print("skipping the tests with a kubelet: there is no micromamba")
+        return []
     if suite == "with":
         return [[[INSTALL]], [[Stage(what, chosen(OPTIONAL, what))]]]
     if suite == "soak":

@@ -11,10 +11,12 @@ class Job:
     def __init__(self, engine, nimbus, supervisors):
         self.engine, self.nimbus, self.supervisors = engine, nimbus, supervisors
 
+    def execute(self, *command):
+        return self.engine.attempt("podman", "exec", self.nimbus, *command)
+
     def states(self):
         """By digit. Empty while the workers do not answer."""
-        command = ("rainband", "state", "counting", "count", "--all", "--json")
-        done = self.engine.attempt("podman", "exec", self.nimbus, *command)
+        done = self.execute("rainband", "state", "counting", "count", "--all", "--json")
         rows = map(json.loads, done.stdout.splitlines() if done.returncode == 0 else ())
         return {row["key"][0]: row["state"] for row in rows}
 
