@@ -1,11 +1,10 @@
 """The form of each connector. Its fields are the arguments of its classes, so a new connector needs no code here.
 
-The options that a connector describes come first. The others get their words from `wording`, or else from docstrings.
+The options that a connector describes come first. The others are described in `wording` and `option_help`.
 """
 
 from __future__ import annotations
 
-import inspect
 import re
 from collections.abc import Collection, Iterator
 from functools import cache
@@ -16,6 +15,7 @@ from msgspec.structs import replace
 from rainband.connectors.description import Connector, Option
 from rainband.connectors.registry import connector_named, usable_connectors
 from rainband.editor.fields import Field, FieldKind, Form
+from rainband.editor.option_help import HELP
 from rainband.editor.wording import GROUPS, OF_CONNECTORS, OF_FORMATS, OFFERED, SHARED, plain_label
 from rainband.sql.connectors import DELIVERIES, FORMAT_OPTIONS, FORMATS, FROM_COLUMNS, OWN_OPTIONS, arguments_of
 
@@ -59,10 +59,10 @@ def connector_forms() -> dict[tuple[str, str], Form]:
         form = Form("", connector.title or name.capitalize(), "", (), name, groups[name])
         sink = connector.load("sink")
         if source := connector.load("spout") or (sink if connector.is_database else connector.load("table")):
-            about = connector.description or _about(source)
-            forms[name, "source"] = replace(form, kind="source", help=about, fields=_source_fields(name, source))
+            fields = _source_fields(name, source)
+            forms[name, "source"] = replace(form, kind="source", help=connector.description, fields=fields)
         if sink:
-            about = connector.sink_description or connector.description or _about(sink)
+            about = connector.sink_description or connector.description
             forms[name, "sink"] = replace(form, kind="sink", help=about, fields=_sink_fields(name, sink))
     return forms
 
@@ -144,20 +144,17 @@ def _worded(connector: str, option: str, field: Field, words: Option | None, is_
     words = words or (OF_FORMATS if field.when else OF_CONNECTORS.get(connector, {})).get(option)
     if words is None:
         shared = SHARED.get(option, Option(plain_label(option)))
-        words = Option(shared.label, shared.help or field.help)
+        words = Option(shared.label, shared.help or HELP.get(connector, {}).get(option, ""))
     field = replace(field, **OFFERED.get((connector, option), {}))
     return replace(field, name=OPTION + option, label=words.label, help=words.help, is_rare=is_rare)
 
 
 def _parameters(kind: type) -> Iterator[Field]:
-    """Each gets up to two sentences of the docstring that name it."""
-    sentences = _sentences(kind)[1:]
     for name, parameter in arguments_of(kind).items():
         if name not in (*FROM_COLUMNS, "key"):
             default, is_required = parameter.default, parameter.default is parameter.empty
             shown = "" if is_required or default in (None, "", ()) else _shown(default)
-            text = " ".join([sentence for sentence in sentences if re.search(rf"`{name}\b", sentence)][:2])
-            yield Field(name, "", _kind_of(str(parameter.annotation)), text, shown, is_required=is_required)
+            yield Field(name, "", _kind_of(str(parameter.annotation)), placeholder=shown, is_required=is_required)
 
 
 def _shown(default: Any) -> str:
@@ -181,15 +178,3 @@ def _kind_of(annotation: str) -> FieldKind:
         "Mapping": "pairs",
     }
     return kinds.get(re.split(r"\W", first)[0], "text")
-
-
-def _sentences(kind: type) -> list[str]:
-    """Without its examples, and without those about arguments that only Python has."""
-    text = (inspect.getdoc(kind) or "").partition(">>>")[0]
-    sentences = re.split(r"(?<=\.) (?=[A-Z`\"])", " ".join(text.split()))
-    own = [one for one in sentences if not re.search(r"`(of|outputs|event_time|encode)`", one)]
-    return [re.sub(r"\btuple", "row", one) for one in own]
-
-
-def _about(kind: type) -> str:
-    return "".join(_sentences(kind)[:1])

@@ -20,6 +20,7 @@ from rainband.editor.fields import Column
 from rainband.editor.flow import Flow
 from rainband.editor.folder import Folder
 from rainband.editor.lexing import comments_in, tokens_of
+from rainband.editor.option_help import HELP
 from rainband.editor.step_forms import ANY_SQL, KINDS
 from rainband.sources import SourceSpout
 from rainband.sql.syntax import parse
@@ -247,12 +248,19 @@ class PigeonSpout(SourceSpout):
         pass
 
 
-def test_a_new_connector_gets_its_form_from_its_signature_and_docstring(monkeypatch):
+def test_a_new_connector_gets_its_form_from_its_signature_alone(monkeypatch):
     monkeypatch.setattr("rainband.sources.PigeonSpout", PigeonSpout, raising=False)
     monkeypatch.setitem(BUILT_IN, "pigeon", Connector(spout="rainband.sources:PigeonSpout"))
     loft, birds, is_urgent, *_ = connector_forms.__wrapped__()["pigeon", "source"].fields
     assert (loft.label, loft.is_required, birds.kind, birds.placeholder) == ("Loft", True, "number", "3")
-    assert (is_urgent.kind, is_urgent.help) == ("flag", "With `is_urgent`, they fly at night.")
+    assert (is_urgent.kind, is_urgent.help) == ("flag", "")
+
+
+def test_each_built_in_form_has_a_description_and_no_help_is_unused():
+    forms = connector_forms()
+    assert [key for key, form in forms.items() if key[0] in BUILT_IN and not form.help] == []
+    shown = {(name, field.help) for (name, _), form in forms.items() for field in form.fields}
+    assert {(name, text) for name, texts in HELP.items() for text in texts.values()} <= shown
 
 
 def test_the_options_that_a_connector_describes_come_first_and_in_its_words(monkeypatch):

@@ -1,0 +1,84 @@
+"""The help for those options of built-in connectors that keep their plain label, such as "Poll (seconds)"."""
+
+from __future__ import annotations
+
+TABLE = {
+    "owns_table": "Empties the table on first start. Use it if nothing else writes to this table.",
+    "truncate_if": "A row with these values empties the table.",
+}
+LAKE = {**TABLE, "commit_bytes": "Rows are committed early once they take up this much memory."}
+WEB = {
+    "token_header": "The header that carries the secret. By default, it is sent as a bearer token.",
+    "headers": "They are sent with each request.",
+}
+SILENCE = "Receiving nothing for this long counts as a failure."
+
+
+def _metadata(*names: str) -> str:
+    return f"Any of {', '.join(f'`{name}`' for name in names[:-1])} and `{names[-1]}`. Add each as a column too."
+
+
+HELP = {
+    "cassandra": TABLE,
+    "clickhouse": TABLE,
+    "delta": {**LAKE, "settings": "Storage options for `deltalake`.", "partition_by": "Column names."},
+    "http": {**WEB, "refusals": "The status codes that reject a row. Such rows are isolated and dead-lettered."},
+    "iceberg": {**LAKE, "catalog": "The name of the catalog.", "settings": "Additional PyIceberg properties."},
+    "kinesis": {
+        "endpoint": "Overrides the default endpoint of the region.",
+        "metadata": _metadata("partition_key", "shard", "sequence_number", "timestamp"),
+        "poll_s": "How often a shard without a backlog is polled.",
+        "keep_misplaced": "Keeps aggregated records whose keys belong to another shard.",
+    },
+    "mongodb": {
+        **TABLE,
+        "metadata": _metadata("table", "_id", "before", "timestamp"),
+        "snapshot": "Reads the existing documents first.",
+        "exact_values": "Keeps ObjectIds and other BSON types as values that only a MongoDB sink understands.",
+        "document_field": "The document consists of the object in this column, plus the key.",
+        "object_ids": "Text in these columns is stored as ObjectIds.",
+        "longs": "Integers in these columns are always stored as 64-bit values.",
+    },
+    "mqtt": {
+        "metadata": _metadata("topic", "qos", "retain"),
+        "client_id": "Identifies the session. With several tasks, each appends its index.",
+        "session_s": "How long the broker keeps the session while the source is disconnected.",
+        "in_flight": "The maximum number of unacknowledged messages.",
+        "version": "`5` or `3.1.1`. With `3.1.1`, the broker's own settings limit sessions and messages in flight.",
+        "retain": "The broker keeps the last message on each topic.",
+    },
+    "rabbitmq": {
+        "metadata": _metadata("routing_key", "exchange", "redelivered", "headers", "message_id", "timestamp"),
+        "prefetch": "The maximum number of unacknowledged messages per task.",
+    },
+    "redis": {
+        "field": "With a format, this field of an entry holds the whole encoded row.",
+        "metadata": _metadata("entry_id", "stream", "timestamp"),
+        "start": "`earliest`, `latest`, a time, or an entry ID to start after.",
+        "maxlen": "The stream is trimmed to about this many entries.",
+        "owns_table": "Deletes the existing hashes on first start.",
+        "truncate_if": "A row with these values deletes all hashes of this sink.",
+    },
+    "socket": {"timeout_s": SILENCE, "max_bytes": "A longer line is dead-lettered."},
+    "sse": {
+        **WEB,
+        "event": "The event types to read. The default is all.",
+        "metadata": _metadata("event", "event_id"),
+        "timeout_s": SILENCE,
+        "max_bytes": "A larger event is dead-lettered.",
+    },
+    "webhook": {
+        "metadata": _metadata("headers", "query", "timestamp"),
+        "max_bytes": "The maximum size of a request body.",
+        "in_flight": "While this many requests are pending, further ones get status 429.",
+    },
+    "websocket": {
+        **WEB,
+        "timeout_s": SILENCE,
+        "max_bytes": "A larger message closes the connection.",
+        "subprotocols": "The subprotocols to offer.",
+        "heartbeat": "A message that is sent at regular intervals.",
+        "heartbeat_s": "The interval between heartbeat messages.",
+        "skip": "Messages to ignore, such as heartbeat replies.",
+    },
+}
