@@ -18,6 +18,7 @@ from rainband.worker.bolts.task import BoltTask
 from rainband.worker.flow.emitters import BoltEmitter, ManualEmitter
 from rainband.worker.flow.run_queue import Cause
 from rainband.worker.tasks.return_check import check_returned
+from rainband.worker.tasks.turns import CALLS_PER_LOOK
 
 
 class FailToSpout:
@@ -112,7 +113,12 @@ class PlainProcessor(Processor):
         empty_trees = self.task.run_queue.empty_trees
         emitter.active = True
         # Any call may shut the gate, because its emits may fill a target.
+        look_at = position + CALLS_PER_LOOK
         while position < end and gate.blocked == 0:
+            if position == look_at:
+                if self.task.has_overrun_turn():
+                    break
+                look_at += CALLS_PER_LOOK
             prefetch(batch, position)
             tup = batch[position]
             batch[position] = TAKEN
@@ -168,7 +174,12 @@ class ManualProcessor(Processor):
             end = position + limit
         emitter, gate = task.emitter, task.gate
         emitter.active = True
+        look_at = position + CALLS_PER_LOOK
         while position < end and gate.blocked == 0 and not queue.is_saturated:
+            if position == look_at:
+                if task.has_overrun_turn():
+                    break
+                look_at += CALLS_PER_LOOK
             prefetch(batch, position)
             tup = batch[position]
             position += 1

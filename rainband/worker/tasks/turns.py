@@ -13,7 +13,8 @@ SLOW_CALL_S: Final = 0.1
 TURN_S: Final = 0.004
 TURN_MAX: Final = 4096  # more than a pass brings, so that no inbox grows while its task is fast
 PIECES: Final = 8
-PIECE_MAX: Final = 512  # calls of a bolt without a look at the clock
+PIECE_MAX: Final = 512  # calls of a bolt in one piece of a turn
+CALLS_PER_LOOK: Final = 16  # at the clock, where tuples can time out, because quick calls may suddenly become slow
 OnError = Callable[[int, BaseException, "Tuple | None"], None]
 OnFailedTry = Callable[[int, BaseException, "Tuple | None", bool, bool], None]  # ..., is_first, is_last
 

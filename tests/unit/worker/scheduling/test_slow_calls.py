@@ -2,7 +2,7 @@
 
 import pytest
 
-from rainband import Bolt, Spout, State, StatefulBolt, TopologyBuilder
+from rainband import Bolt, ManualBolt, Spout, State, StatefulBolt, TopologyBuilder
 from rainband.clock import VirtualClock
 from rainband.messaging.memory_network import MemoryHub
 from rainband.records.placement import Assignment, Placement, Slot, TopologyStatus
@@ -15,7 +15,7 @@ STEP_S = 0.5
 class TwoWorkers:
     """`busy` runs the named components. While one of them is in a slow call, the `other` worker goes on."""
 
-    def __init__(self, builder, names):
+    def __init__(self, builder, names, **options):
         topology, hub = builder.create_topology(), MemoryHub()
         self.clock = VirtualClock(1.0)
         self.delays, self.acked, self.failed = [], [], []
@@ -30,7 +30,7 @@ class TwoWorkers:
 
         def worker_on(slot):
             network = hub.network(assignment.address(slot))
-            surroundings = Surroundings(slot.port, network, load, None, slot.port, self.clock, alone=False)
+            surroundings = Surroundings(slot.port, network, load, None, slot.port, self.clock, alone=False, **options)
             return Worker(topology.plan, assignment, slot, surroundings)
 
         self.other, self.busy = map(worker_on, slots)
@@ -127,3 +127,33 @@ def test_rows_do_not_time_out_in_the_queue(seconds, tasks, rows, beside):
     world = TwoWorkers(builder, ["slow", *beside])
     world.run_until(lambda: len(world.acked) == rows)
     assert (len(world.acked), world.failed) == (rows, [])
+
+
+class Skipping(Bolt):
+    """It skips the first 1,800 rows, and then needs a thirtieth of the message timeout for each."""
+
+    seen = 0
+
+    def execute(self, tup):
+        self.seen += 1
+        self.world.spend(1 if self.seen > 1800 else 0)
+
+
+class ManualSkipping(ManualBolt):
+    seen = 0
+
+    def execute(self, tup):
+        Skipping.execute(self, tup)
+        self.ack(tup)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("bolt", [Skipping, ManualSkipping])
+def test_slow_rows_after_quick_ones_do_not_time_out(bolt, monkeypatch):
+    monkeypatch.setitem(globals(), "STEP_S", 0.2)  # after a longer step, the spout's worker would excuse its own stall
+    builder = TopologyBuilder("job")
+    builder.set_spout("rows", Rows(1900))
+    builder.set_bolt("slow", bolt()).shuffle_grouping("rows")
+    world = TwoWorkers(builder, ["slow"], burst=2048)
+    world.run_until(lambda: len(world.acked) == 1900)
+    assert (len(world.acked), world.failed) == (1900, [])
