@@ -31,7 +31,7 @@ from rainband.streams.iterables import ElementSpout, shape_of
 from rainband.streams.lookups import Lookups
 from rainband.streams.operators import TRUNCATIONS
 from rainband.streams.ordering import Ordering
-from rainband.streams.split_steps import ForwardGrouping
+from rainband.streams.split_steps import ForwardGrouping, warnings_of_copies
 from rainband.streams.stateful import Lookup
 from rainband.streams.steps import Address, Read, Resources, Shape, Step, Write, reads_above, unused
 from rainband.streams.stream import Stream
@@ -344,6 +344,10 @@ class StreamBuilder(TopologyBuilder):
         builder = TopologyBuilder(self._name, {**room, **self._config})
         builder._warnings_given, builder._earlier_forms = self._warnings_given, self._earlier_forms
         builder._components += components
+        by_name: dict[str, Any] = {made.name: made.bolt for made in bolts}
+        for keyed, name in assembly.split_off.items():
+            for warning in warnings_of_copies(by_name[keyed], by_name[name], name):
+                builder.warn(warning)
         for made in bolts:
             parallelism = self._parallelism if made.parallelism is None else made.parallelism
             inputs = builder.set_bolt(

@@ -6,14 +6,17 @@ run in the keyed bolt, and their own bolt only passes the results on.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import inspect
+from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
 from rainband import CustomGrouping, TopologyContext, Tuple
 from rainband.messaging.values import check_value
 from rainband.streams.bolts import PlainSteps, Steps
 from rainband.streams.elements import packed
+from rainband.streams.functions import name_of, without_partial
 from rainband.streams.program import Program
+from rainband.topology.slips import user_classes, warning_for
 
 NOT_SENDABLE = (
     "'{step}' runs inside this keyed step, because its input cannot be sent to another bolt: {reason}. If it is "
@@ -31,6 +34,27 @@ class ForwardGrouping(CustomGrouping):
         return self.chosen
 
 
+def warnings_of_copies(keyed: Steps, split_off: Steps, name: str) -> Iterator[str]:
+    """Warn about each object of the user that has a function in both bolts, because each bolt gets its own copy."""
+    in_keyed = {id(owner_of(function)): function for function in [*keyed.functions(), *keyed.program.functions]}
+    for function in split_off.program.functions:
+        owner = owner_of(function)
+        if owner is not None and user_classes(owner) and id(owner) in in_keyed:
+            text = (
+                f"'{name_of(in_keyed.pop(id(owner)))}' and '{name_of(function)}' use separate copies of one "
+                f"{type(owner).__name__}, because the second runs in its own bolt '{name}' to keep the order. Pass "
+                "what they share in the element"
+            )
+            yield from warning_for(owner, "separate-copies", text)
+
+
+def owner_of(function: Any) -> object:
+    """The object of a bound method, or the callable object itself. None for plain functions and classes."""
+    function = without_partial(function)
+    owner = function.__self__ if inspect.ismethod(function) else function
+    return None if inspect.isroutine(owner) or isinstance(owner, type) else owner
+
+
 class Processed(NamedTuple):
     """Takes the place of an element for which the steps have run: their emits, each with its stream."""
 
@@ -39,8 +63,8 @@ class Processed(NamedTuple):
 
 class SplitSteps(PlainSteps):
     def execute(self, tup: Tuple) -> None:
-        if type(tup[0]) is Processed:
-            for stream, row in tup[0].emits:
+        if type(value := tup["value"]) is Processed:
+            for stream, row in value.emits:
                 self.emit(row, stream=stream)
         else:
             super().execute(tup)

@@ -298,11 +298,22 @@ class Redistribution:
                     return tasks[:1]
                 if source.kind == ALL and len(tasks) != len(self.old.tasks[before]):
                     return tasks if index == 0 else []
+                if source.is_forwarded:  # it must wait in the task to which the later rows of its key will come
+                    return [tasks[self._forwarding_index(component, found) % len(tasks)]]
                 if source.kind == FIELDS:
                     fields = self.new.fields_of(found[0])
                     key = tuple([found[2][fields.index(field)] for field in source.fields])
                     return [self.task_of_key(name, key[0] if len(key) == 1 else key)]
         return [tasks[index % len(tasks)]]
+
+    def _forwarding_index(self, keyed: str, row: tuple[int, int, tuple[object, ...]]) -> int:
+        """The index of the task of `keyed` that now has the key of a row which that bolt has forwarded."""
+        _, sender, values = row
+        old_sizes = {self.mapping.component(name): len(tasks) for name, tasks in self.old.tasks.items()}
+        # Release 0.6.0 saved no key, so its rows have None, and are in the right place only with their sender.
+        if values[0] is not None or old_sizes.get(keyed) != len(self.new.tasks[keyed]):
+            sender = self.task_of_key(keyed, values[0])
+        return sender - self.new.tasks[keyed].start
 
     def _inputs(self, before: str, rows: list[Any], is_sink: bool = False) -> list[Any]:
         """The tuples that waited in the old bolt `before`, as its successor gets them, if it has such an input."""

@@ -1,0 +1,164 @@
+"""The bolt that is split off after a keyed step does no silent harm."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from kit.timed_rows import CONFIG, now, timed_cluster, timed_rows, trickle
+from rainband.patterns import Pattern
+from rainband.streams import StreamBuilder
+from rainband.windows import Last, Sessions, Sliding, Tumbling
+
+WORLD = SimpleNamespace()
+
+
+@pytest.fixture
+def cluster():
+    vars(WORLD).update(seen={}, is_down=lambda event: False)
+    with timed_cluster() as cluster:
+        yield cluster
+
+
+def priced(event):
+    if WORLD.is_down(event):
+        raise ConnectionError("refused")
+    return event
+
+
+def remember(state, event):
+    WORLD.seen.setdefault(event["key"], []).append(event["n"])
+    return state, None
+
+
+def pass_on(state, row):
+    return state, {"key": row["key"], "n": row["n"]}
+
+
+async def pass_on_later(state, row):
+    return pass_on(state, row)
+
+
+def as_event(result):
+    row = getattr(result, "left", result)
+    return {"key": row["key"], "n": row["n"]}
+
+
+KEYED = {
+    "map_with_state": lambda rows, tasks: rows.key_by("key").map_with_state(pass_on, parallelism=tasks),
+    "async": lambda rows, tasks: rows.key_by("key").map_with_state(pass_on_later, parallelism=tasks),
+    "tuple key": lambda rows, tasks: rows.key_by(lambda row: (row["key"], 1)).map_with_state(
+        pass_on, parallelism=tasks
+    ),
+    "enrich": lambda rows, tasks: rows.enrich(dict.fromkeys, on="key", parallelism=tasks),
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("keyed", "before", "after"), [*[(kind, 1, 3) for kind in KEYED], ("map_with_state", 3, 2)])
+def test_a_rescaling_keeps_the_waiting_rows_in_order(cluster, keyed, before, after):
+    def job(tasks):
+        builder = StreamBuilder("shop", CONFIG)
+        results = KEYED[keyed](builder.source(timed_rows(trickle(10, 20), keys=10)), tasks)
+        results.map(as_event).map(priced).key_by("key").map_with_state(remember)
+        return builder.create_topology()
+
+    assert any(source.is_forwarded for bolt in job(1).plan.components.values() for source in bolt.inputs)
+    WORLD.is_down = lambda event: 2 < now() < 15
+    cluster.submit(job(before))
+    cluster.advance(7)
+    cluster.submit(job(after), replace=True, wait_s=1)
+    cluster.advance(30)
+    assert WORLD.seen == {f"shop{key}": list(range(key, 200, 10)) for key in range(10)}
+
+
+def keyed_rows(builder):
+    return builder.source([{"key": n % 2, "n": n} for n in range(6)], event_time="n").key_by("key")
+
+
+HEADS = {
+    "first": lambda rows: rows.first(),
+    "sum": lambda rows: rows.sum("n"),
+    "map": lambda rows: rows.map(dict).values(),
+    "debounce": lambda rows: rows.debounce(1).values(),
+    "tumbling": lambda rows: rows.window(Tumbling(2), lateness_s=0).count(),
+    "sliding": lambda rows: rows.window(Sliding(4, 2), lateness_s=0).sum("n"),
+    "collect": lambda rows: rows.window(Sessions(1), lateness_s=0).collect(),
+    "top": lambda rows: rows.window(Tumbling(2), lateness_s=0).top(1),
+    "last": lambda rows: rows.window(Last(2)).sum("n"),
+    "join": lambda rows: rows.join(keyed_rows(rows.values().builder), within_s=(0, 1), lateness_s=0),
+    "left_join": lambda rows: rows.left_join(keyed_rows(rows.values().builder), within_s=(1, 1), lateness_s=0),
+    "asof_join": lambda rows: rows.asof_join(keyed_rows(rows.values().builder), lateness_s=0),
+    "match": lambda rows: rows.match(Pattern("any", bool), within_s=1, lateness_s=0),
+}
+
+
+@pytest.mark.parametrize("head", HEADS)
+def test_every_keyed_step_passes_its_results_on(cluster, head):
+    builder = StreamBuilder("shop")
+    results = HEADS[head](keyed_rows(builder))
+    results.map(lambda result: {"key": 0, "n": 1}).key_by("key").map_with_state(remember)
+    assert cluster.submit(builder.create_topology()).wait_drained(20).dead_letters == 0
+    assert WORLD.seen[0]
+
+
+def shops(call):
+    builder = StreamBuilder("shop", CONFIG)
+    rows = builder.source(timed_rows(trickle(10, 5), keys=5))
+    events = rows.key_by("key").map_with_state(pass_on, max_retries=20, retry_delay_s=30)
+    call(events).key_by("key").map_with_state(remember)
+    return builder.create_topology()
+
+
+@pytest.mark.slow
+def test_deploying_the_advised_keyed_map_lets_the_other_keys_continue(cluster):
+    WORLD.is_down = lambda event: event["key"] == "shop0"
+    running = cluster.submit(shops(lambda events: events.map(priced)))
+    cluster.advance(8)
+    (finding,) = [finding for finding in running.statistics().health.findings if finding.kind == "held_up"]
+    assert "key_by(...).map(f)" in finding.cure
+    assert not WORLD.seen
+
+    keyed_map = shops(lambda events: events.key_by("key").map(priced, max_retries=20, retry_delay_s=30).values())
+    cluster.submit(keyed_map, replace=True, wait_s=1)
+    cluster.advance(3)
+    assert WORLD.seen == {f"shop{key}": list(range(key, 50, 5)) for key in range(1, 5)}
+
+
+def test_a_dead_letter_holds_only_the_input_of_the_function(cluster):
+    WORLD.is_down = lambda event: True
+    builder = StreamBuilder("shop")
+    events = builder.source([{"key": "a", "n": 1}]).key_by("key").map_with_state(pass_on, max_retries=0)
+    events.map(priced).key_by("key").map_with_state(remember)
+    running = cluster.submit(builder.create_topology())
+    running.wait_drained(10)
+    assert [letter.values for letter in running.dead_letters().letters] == [{"value": {"key": "a", "n": 1}}]
+
+
+class Pricing:
+    def count(self, state, row):
+        return pass_on(state, row)
+
+    def price(self, event):
+        return event
+
+
+class QuietPricing(Pricing):
+    ignore_warnings = ("separate-copies",)
+
+
+@pytest.mark.parametrize(
+    ("objects", "is_split", "warns"),
+    [
+        ([Pricing()] * 2, True, True),
+        ([Pricing()] * 2, False, False),
+        ([Pricing(), Pricing()], True, False),
+        ([QuietPricing()] * 2, True, False),
+    ],
+)
+def test_two_methods_of_one_object_get_a_warning_if_they_are_separated(objects, is_split, warns):
+    builder = StreamBuilder("shop")
+    events = keyed_rows(builder).map_with_state(objects[0].count).map(objects[1].price)
+    if is_split:
+        events.key_by("key").map_with_state(remember)
+    warnings = [warning for warning in builder.create_topology().warnings if "separate copies" in warning]
+    assert [("'count' and 'price'" in warning) for warning in warnings] == [True] * warns
