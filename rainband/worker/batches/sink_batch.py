@@ -8,10 +8,15 @@ rows, and a restart finds either the older batches or the merged one.
 The merged batch waits for its checkpoint even at least once. Otherwise a crash could restore batch 6 after a sink has
 stored a part of batch 7 with its number, and the sink would skip the rest of 6.
 
-A sink that writes row by row repeats a whole batch after each failure, so a large one might never succeed. Unless a
-sink's commits are atomic, a batch therefore spans at most twice the duration of the last successful write. A slow sink
-then catches up at twice the speed of its input. If no write had succeeded before an outage, its batches are merged
-after the first one.
+A sink that writes row by row repeats a whole batch after each failure, so a large one might never succeed. It merges
+nothing while its write fails, and a batch grows only until two writes have returned, however long the queue before it.
+The queue still shrinks, because two batches leave it for each one that joins.
+
+Once a retry has succeeded, it was only a slow write, so the batches that were made during it are merged afterwards.
+Otherwise a slow sink that fails now and then would fall ever further behind.
+
+If even the quickest recent write took longer than a checkpoint interval, the batches of an outage would make the lag
+grow after it. So these span twice that duration. The last write would be no measure, because it grows with its batch.
 
 A sink with a limit of rows per request only fills the last request of a batch, and the other new rows begin the next
 batch. The filled batch keeps its name, which is safe because it was not attempted, and waits for the new checkpoint.
@@ -21,13 +26,14 @@ from __future__ import annotations
 
 import sys
 from collections import deque
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from rainband.checkpoints.files import SINK, encode_record
 from rainband.topology.tuples import Tuple
 from rainband.worker.batches.gathering import Gathering, weight_of
 
-SPAN_WRITES: Final = 2
+GROWTH_WRITES: Final = 2
+WRITES_KEPT: Final = 100
 
 
 class SinkBatch:
@@ -45,6 +51,8 @@ class SinkBatch:
         self.may_be_written = False  # after a restore, or a write with an unknown outcome
         self.read_times: dict[float, int] = {}  # see Gathering. Empty after a restore
         self.extensible: Gathering | None = None  # never after a restore, because it may have been written before
+        self.writes_waited = 0  # how many writes have returned since its first rows were saved
+        self.regroupable: Gathering | None = None  # its rows, until the sink's first write has succeeded
 
     @property
     def count(self) -> int:
@@ -66,30 +74,54 @@ def batch_of(rows: Gathering, number: int, name: str, made_at: float) -> SinkBat
     return batch
 
 
-class MergePolicy(NamedTuple):
-    """What a sink has declared about its commits."""
+class MergePolicy:
+    """How far the batches of one sink task grow. `is_atomic` and `rows_max` per request are what it has declared."""
 
-    is_atomic: bool
-    rows_max: int | None  # in one request
+    def __init__(self, is_atomic: bool, rows_max: int | None) -> None:
+        self.is_atomic = is_atomic
+        self.rows_max = rows_max
+        self.writes_s: deque[float] = deque(maxlen=WRITES_KEPT)  # the durations of its last successful writes
+        self.span_s = 0.0  # the time whose rows a batch may hold even while writes fail
+        self.snapshot_at = 0.0
+        self.must_regroup = not is_atomic and rows_max is None  # until the snapshot after the first successful write
 
-    def room_in_last(self, batches: deque[SinkBatch], write_s: float, now: float) -> int:
-        """How many more rows the last batch may take at the time `now`, if a write takes `write_s`."""
-        if len(batches) < 2 or (not self.is_atomic and now - batches[-1].made_at >= SPAN_WRITES * write_s):
+    def begin_snapshot(self, now: float) -> None:
+        quickest_s = min(self.writes_s, default=0.0)
+        self.span_s = GROWTH_WRITES * quickest_s if quickest_s > now - self.snapshot_at else 0.0
+        self.snapshot_at = now
+
+    def is_within_span(self, batch: SinkBatch) -> bool:
+        return self.snapshot_at - batch.made_at < self.span_s
+
+    def room_in_last(self, batches: deque[SinkBatch], is_failing: bool) -> int:
+        """How many more rows the last batch may take."""
+        if len(batches) < 2 or (is_failing and not self.is_atomic and not self.is_within_span(batches[-1])):
             return 0
         return sys.maxsize if self.rows_max is None else -batches[-1].count % self.rows_max
 
-    def regroup(self, batches: deque[SinkBatch], write_s: float, checkpoint: int, weight_max: int) -> deque[SinkBatch]:
-        """Merge the waiting batches as if `write_s` had been known when they were made."""
+    def write_returned(self, batches: deque[SinkBatch], has_failed: bool = False) -> None:
+        """End the growth of the batches that have waited long enough. A write that has failed counts too."""
+        for batch in reversed(batches):
+            if self.is_atomic or batch.extensible is None:
+                return
+            batch.writes_waited += 1
+            if batch.writes_waited >= GROWTH_WRITES and not (has_failed and self.is_within_span(batch)):
+                batch.extensible = None
+
+    def regroup(self, batches: deque[SinkBatch], checkpoint: int, weight_max: int) -> deque[SinkBatch]:
+        """Merge the batches from before the first successful write, as if its duration had been known then."""
+        self.must_regroup = False
         regrouped: deque[SinkBatch] = deque()
+        older: Gathering | None = None
         for batch in batches:
-            rows = batch.extensible
-            if rows is not None and rows.count <= self.room_in_last(regrouped, write_s, batch.made_at):
-                if (merged := merge_into_last(regrouped, rows, weight_max)) is not None:
-                    batch = batch_of(merged, checkpoint, batch.name, regrouped.pop().made_at)
-                    batch.extensible = merged
-            if regrouped:
-                regrouped[-1].extensible = None
-            regrouped.append(batch)
+            rows, batch.regroupable = batch.regroupable, None
+            is_within_span = len(regrouped) > 1 and batch.made_at - regrouped[-1].made_at < self.span_s
+            if is_within_span and older is not None and rows is not None and older.weight + rows.weight <= weight_max:
+                older.extend(rows)
+                regrouped[-1] = batch_of(older, checkpoint, batch.name, regrouped[-1].made_at)
+            else:
+                regrouped.append(batch)
+                older = rows
         return regrouped
 
 

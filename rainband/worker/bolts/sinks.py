@@ -84,8 +84,6 @@ class SinkProcessor(Processor):
         self.failures = 0
         self.again_at = 0.0
         self.began_at = 0.0
-        self.write_s = 0.0  # the duration of the last write that succeeded
-        self.must_regroup = not self.merge_policy.is_atomic  # until the snapshot after the first successful write
         self.parts_of_first: list[SinkBatch] = []  # see `merge_batches`
         self.longest_call_s: float | None = None
         self.last_error = ""
@@ -186,9 +184,9 @@ class SinkProcessor(Processor):
         is_early = self.early is not None and self.early.is_allowed(snapshot.now)
         if self.early is not None:
             self.early.snapshot_taken(number, snapshot.now)
-        if self.must_regroup and self.written:
-            self.must_regroup = False
-            self.batches = self.merge_policy.regroup(self.batches, self.write_s, number, UNWRITTEN_MAX // 2)
+        self.merge_policy.begin_snapshot(snapshot.now)
+        if self.merge_policy.must_regroup and self.merge_policy.writes_s:
+            self.batches = self.merge_policy.regroup(self.batches, number, UNWRITTEN_MAX // 2)
         if self.gathered.count:
             self.save_gathered(snapshot, is_early)
         if self.last_written:
@@ -200,28 +198,31 @@ class SinkProcessor(Processor):
             snapshot.records.append(batch.record)
 
     def save_gathered(self, snapshot: Snapshot, is_early: bool) -> None:
-        """Make a batch of the gathered tuples, and of the last waiting batch if it may still grow."""
+        """Make a batch of the gathered tuples, and of the waiting batches before them that may still grow."""
         if 0 < self.room_in_last < self.gathered.count:
             self.fill_last_batch(snapshot.number)
         older: SinkBatch | None = None
-        if self.gathered.count <= self.room_in_last:
-            if (merged := merge_into_last(self.batches, self.gathered, UNWRITTEN_MAX // 2)) is not None:
-                self.gathered, older = merged, self.batches.pop()
+        while self.gathered.count <= self.room_in_last:
+            if (merged := merge_into_last(self.batches, self.gathered, UNWRITTEN_MAX // 2)) is None:
+                break
+            self.gathered, older = merged, self.batches.pop()
         gathered = self.gathered
         batch = self.end_batch(self.complete if is_early and older is None else snapshot.number, snapshot.now)
         if older is not None:
-            batch.made_at = older.made_at
+            batch.made_at, batch.writes_waited = older.made_at, older.writes_waited
         batch.encode(self.task.task, gathered.to_save())
-        if len(self.batches) > 1:
+        if len(self.batches) == 1:
+            return
+        policy = self.merge_policy
+        batch.regroupable = gathered if policy.must_regroup else None
+        if policy.is_atomic or policy.span_s or not self.failures:  # the one before is full, so drop its packed rows
+            self.batches[-2].extensible, batch.extensible = None, gathered
+        elif self.is_writing:  # for the case that this retry succeeds
             batch.extensible = gathered
-            if not self.must_regroup:  # the one before is full, and can drop its packed rows
-                self.batches[-2].extensible = None
 
     @property
     def room_in_last(self) -> int:
-        now = self.task.run_queue.now
-        running_s = now - self.began_at if self.is_writing and not self.failures else 0.0
-        return self.merge_policy.room_in_last(self.batches, max(self.write_s, running_s), now)
+        return self.merge_policy.room_in_last(self.batches, self.failures > 0)
 
     def fill_last_batch(self, checkpoint: int) -> None:
         """Move as many gathered tuples into the last batch as it has room for."""
@@ -319,7 +320,8 @@ class SinkProcessor(Processor):
             self.failures = 0
             self.retries.queue.succeeded(WRITE)
             self.written += batch.count
-            self.write_s = call.took_s
+            self.merge_policy.writes_s.append(call.took_s)
+            self.merge_policy.write_returned(self.batches)
             self.note_delays(batch, call)
             self.last_written = self.batches.popleft().name
             kept = min(LAST_ROWS, LAST_WEIGHT * batch.count // max(1, batch.weight))
@@ -345,6 +347,7 @@ class SinkProcessor(Processor):
     def wait(self, error: BaseException) -> None:
         """Make the same call again later."""
         self.failures += 1
+        self.merge_policy.write_returned(self.batches, has_failed=True)
         self.last_error = describe_error(error)
         asked = RetryLater.of(error, self.task.limiter.wall())
         self.outage_kind = outage_kind_of(error) if asked is None else SERVICE
@@ -426,6 +429,7 @@ class SinkProcessor(Processor):
             if self.early is not None:
                 self.early.wait_for(batch.number)
         if not batch.tups:
+            self.merge_policy.write_returned(self.batches)
             self.batches.popleft()
 
     @property

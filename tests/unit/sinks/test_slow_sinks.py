@@ -2,6 +2,7 @@
 
 import asyncio
 from math import ceil
+from random import Random
 
 import pytest
 
@@ -194,6 +195,27 @@ def test_the_lag_of_a_slow_sink_falls_as_soon_as_an_outage_ends(monkeypatch, out
     first_after_outage = next(lag for lag in lags if lag > 30)
     assert max(lags) <= first_after_outage + 3
     assert lags[-1] < 10
+
+
+@pytest.mark.slow
+def test_a_flaky_sink_that_writes_row_by_row_recovers_from_an_outage(monkeypatch):
+    class Flaky(Loading):
+        def prepare(self, context):
+            self.luck = Random(2)
+
+        async def write(self, tups, batch):
+            now = asyncio.get_running_loop().time
+            self.began = self.began or now()
+            for _ in tups:
+                if self.outage[0] <= now() - self.began < self.outage[1] or self.luck.random() < 1 / 25:
+                    raise ConnectionError("reset")
+                await asyncio.sleep(0.12)
+            WRITES.append((now(), [tup.values for tup in tups]))
+
+    monkeypatch.setitem(globals(), "ROWS", 2000)
+    run(Flaky((10, 40)), "exactly-once", seconds=200)
+    written_at, rows = WRITES[-1]
+    assert written_at - rows[0][1] < 10
 
 
 class Rejecting(Sink):
