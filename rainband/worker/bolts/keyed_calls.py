@@ -207,7 +207,7 @@ class KeyedCalls(StatefulCalls):
             originals[name] = drafts.take_original()
         call.draft = Draft(originals)
         if has_key:
-            call.shown_key = self.key_reader.__get__(None, None)
+            call.shown_key = self.key_reader.__get__(self, KeyedCalls)
         self.call.rollback()
 
     def expire_state(self) -> None:

@@ -39,6 +39,11 @@ def payments():
     return StreamBuilder("spend", {"topology.spout.wait.ms": 50}).source(PAYMENTS, of=Payment)
 
 
+@pytest.fixture(autouse=True)
+def empty_world():
+    vars(WORLD).clear()
+
+
 @pytest.fixture
 def cluster():
     WRITTEN.clear()

@@ -37,6 +37,11 @@ FIELDS = ["key", "at"]
 WORLD = SimpleNamespace()
 
 
+@pytest.fixture(autouse=True)
+def empty_world():
+    vars(WORLD).clear()
+
+
 @pytest.fixture
 def cluster():
     with LocalCluster(virtual_clock=True, check_values=False, raise_errors=False, burst=200, record=True) as cluster:
