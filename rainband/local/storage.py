@@ -223,4 +223,6 @@ def uploaded(home: Path, control: Control) -> Checkpoint:
         return digest
 
     found = msgspec.msgpack.decode((home / CHECKPOINT).read_bytes(), type=Checkpoint)
-    return replace(found, parts=tuple([replace(part, files=tuple(map(blob_of, part.files))) for part in found.parts]))
+    parts = tuple([replace(part, files=tuple(map(blob_of, part.files))) for part in found.parts])
+    # It is final, because sinks write nothing newer before it is replaced. Nimbus believes that once for each origin.
+    return replace(found, parts=parts, is_final=True, taken_from=f"{home.name}-{secrets.token_hex(4)}")
