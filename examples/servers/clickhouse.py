@@ -28,7 +28,10 @@ INSERT = re.compile(rb"(INSERT INTO .*?)\s+FORMAT Native\n", re.DOTALL)
 
 
 class ClickHouse(Daemon):
-    """It has the database `shop`. While it runs, `client` is a client of clickhouse-connect in that database."""
+    """It has the database `shop`. While it runs, `client` is a client of clickhouse-connect in that database.
+
+    The file `password` in its directory replaces the usual password.
+    """
 
     def __init__(self) -> None:
         if find_spec("chdb") is None:
@@ -63,7 +66,8 @@ class Requests(BaseHTTPRequestHandler):
         options, body = dict(parse_qsl(urlsplit(self.path).query, keep_blank_values=True)), self.body()
         settings = {name: value for name, value in options.items() if not OF_HTTP.fullmatch(name)}
         try:
-            if self.headers["Authorization"] != "Basic " + base64.b64encode(f"rainband:{PASSWORD}".encode()).decode():
+            password = Path("password").read_text() if Path("password").exists() else PASSWORD
+            if self.headers["Authorization"] != "Basic " + base64.b64encode(f"rainband:{password}".encode()).decode():
                 raise RuntimeError("Code: 516. DB::Exception: Authentication failed. (AUTHENTICATION_FAILED)")
             self.engine.query("USE {name:Identifier}", params={"name": options.get("database", "default")})
             for name, value in settings.items():

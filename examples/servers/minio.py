@@ -61,6 +61,7 @@ class Minio(ServerProcess):
     """It has the bucket `url`. With fsspec's `options`, clients reach it through the `relay`."""
 
     url = f"s3://{BUCKET}"
+    password = PASSWORD  # for the next start
 
     def __init__(self, delay_s: float = 0.0) -> None:
         self.port = free_port()
@@ -72,7 +73,7 @@ class Minio(ServerProcess):
 
     def start(self) -> None:
         (self.directory / "data" / BUCKET).mkdir(parents=True, exist_ok=True)
-        environment = {"HOME": str(self.directory), "MINIO_ROOT_USER": USER, "MINIO_ROOT_PASSWORD": PASSWORD}
+        environment = {"HOME": str(self.directory), "MINIO_ROOT_USER": USER, "MINIO_ROOT_PASSWORD": self.password}
         environment |= {"PATH": os.environ["PATH"], "MINIO_UPDATE": "off", "MINIO_BROWSER": "off"}
         with (log := self.directory / "log").open("ab") as file:
             self.process = subprocess.Popen(

@@ -59,7 +59,10 @@ def message_encoder(
     """
     if uses_registry(format):
         registry = registry or Registry(format, None)
-        return registry.codec(lambda client: _registered_encoder(format, client, topic, optional))
+        uses_latest = not isinstance(format, Protobuf) and format.schema is None
+        return registry.codec(
+            lambda client: _registered_encoder(format, client, topic, optional), uses_latest=uses_latest
+        )
     if isinstance(format, Protobuf):
         kind = _message_class(format)
         return lambda record: bytes(to_protobuf(kind, record, optional).SerializeToString())

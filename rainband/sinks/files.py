@@ -17,7 +17,7 @@ from rainband.formats import Format, Json, text_of
 from rainband.formats.encoding import FILE_FORMATS, FileEncoder, checked_format
 from rainband.formats.fields import Fields
 from rainband.formats.plain import columns_of, plain, runs_of
-from rainband.sinks.folders import folder_at, warn_if_deleted_with_topology
+from rainband.sinks.folders import RemoteFolder, folder_at, warn_if_deleted_with_topology
 from rainband.sinks.keys import field_names
 from rainband.sinks.refusals import encode_batch
 from rainband.sinks.staging import STAGED, Piece, Stage, publish
@@ -52,6 +52,7 @@ class FileSink(Sink):
     __stage: Stage | None = None
     __context: TopologyContext | None = None
     __has_reported_loss = False
+    __has_connected = False
 
     def __init__(
         self,
@@ -116,14 +117,23 @@ class FileSink(Sink):
     def __staging(self) -> Iterator[Stage]:
         stage, self.__stage = self.__stage, None  # after an error, only the folder knows how far it came
         if stage is None:
-            stage = Stage(folder_at(str(self.folder)), *self.__task)
-            stage.adopt()
+            stage = self.__new_stage()
         try:
             yield stage
         except FileNotFoundError:
             self.__report_lost_batches(stage)
             raise
         self.__stage = stage
+
+    def __new_stage(self) -> Stage:
+        folder = folder_at(str(self.folder))
+        if self.__has_connected and isinstance(folder, RemoteFolder):
+            folder.files.clear_instance_cache()  # a new client looks for its credentials again
+            folder = folder_at(str(self.folder))
+        self.__has_connected = True
+        stage = Stage(folder, *self.__task)
+        stage.adopt()
+        return stage
 
     def __report_lost_batches(self, stage: Stage) -> None:
         if self.__context is not None and not self.__has_reported_loss and (lost := stage.lost_batches()):

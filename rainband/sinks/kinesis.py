@@ -9,6 +9,7 @@ from hashlib import sha256
 from typing import Any
 
 from rainband import Batch, Sink, TopologyContext, Tuple, UsageError
+from rainband.connections.freshness import Freshness
 from rainband.connections.kinesis import THROTTLED, KinesisError, KinesisStream
 from rainband.formats import Format, MessageEncoder
 from rainband.formats.encoding import MESSAGE_FORMATS, checked_format
@@ -85,6 +86,7 @@ class KinesisSink(Sink):
     def _look_at_stream(self) -> int:
         """The most bytes that a record may have."""
         summary = self.stream.describe()
+        self.freshness = Freshness()
         if self.key and summary.get("RecordDistributionStrategy") == "AUTO":
             problem = f"the stream {self.stream.name} ignores partition keys, so the rows of a key would have no order"
             raise UsageError(problem, "Change its record distribution strategy, or omit key")
@@ -97,7 +99,10 @@ class KinesisSink(Sink):
             keys = [f"{batch.number}-{index}" for index in range(len(tups))]
         values = [value or b"" for value in self.encoder.encode(tups)]
         sizes = [len(key.encode()) + len(value) for key, value in zip(keys, values, strict=True)]
-        if (size := max(sizes, default=0)) > self.record_bytes_max:
+        size = max(sizes, default=0)
+        if size > self.record_bytes_max and self.freshness.is_stale:
+            self.record_bytes_max = self._look_at_stream()
+        if size > self.record_bytes_max:
             raise ValueError(f"its record has {size:,} bytes, but the stream accepts at most {self.record_bytes_max:,}")
         return list(zip(keys, values, sizes, strict=True))
 

@@ -11,6 +11,7 @@ from typing import Any
 
 from rainband import UsageError
 from rainband.connections.addresses import MQTT, Address, Server
+from rainband.connections.freshness import Freshness
 from rainband.connections.mqtt import TOO_LARGE, MqttConnection, protocol_of
 from rainband.formats import Format
 from rainband.sinks.messages import PLACE, Message, MessageSink, Outcome, Sender
@@ -95,6 +96,9 @@ class Publisher:
     def send(self, messages: Sequence[Message], outcome: Outcome) -> None:
         self.outcome, self.refused_in_a_row = outcome, 0
         unsent = deque(outcome.open(messages))
+        if self.freshness.is_stale and any(map(self._is_too_large, unsent)):
+            self.close()  # a broker tells its limit only to a new connection
+            self._connect()
         while suspects := self._publish(unsent):
             for message in suspects:
                 self._publish_alone(message)
@@ -105,24 +109,28 @@ class Publisher:
     def _connect(self) -> None:
         self.mqtt = mqtt = MqttConnection(self.server, self.sink.protocol, self.client_id, keeps_session=False)
         self.unacknowledged: dict[int, Message] = {}
+        self.freshness = Freshness()
         mqtt.client.on_publish = self._acknowledged
         try:
             mqtt.connect()
         except Exception:
             mqtt.close()
             raise
+        self.bytes_max: int = getattr(mqtt.limits, "MaximumPacketSize", PACKET_BYTES_MAX)
+
+    def _is_too_large(self, message: Message) -> bool:
+        return HEADER_BYTES_MAX + len(message.route.encode()) + len(message.body) > self.bytes_max
 
     def _publish(self, unsent: deque[Message]) -> list[Message]:
         """If the broker hangs up, and one of the messages may be why, it connects again and returns those."""
         mqtt, waiting = self.mqtt, self.unacknowledged
         in_flight = min(IN_FLIGHT, getattr(mqtt.limits, "ReceiveMaximum", IN_FLIGHT))
-        bytes_max = getattr(mqtt.limits, "MaximumPacketSize", PACKET_BYTES_MAX)
         try:
             while unsent:
                 mqtt.wait(lambda: len(waiting) < in_flight)
                 message = unsent.popleft()
-                if HEADER_BYTES_MAX + len(message.route.encode()) + len(message.body) > bytes_max:
-                    self.outcome.refused[message] = f"the broker does not accept packets over {bytes_max} bytes"
+                if self._is_too_large(message):
+                    self.outcome.refused[message] = f"the broker does not accept packets over {self.bytes_max} bytes"
                 else:
                     waiting[mqtt.client.publish(message.route, message.body, 1, self.sink.retain).mid] = message
             mqtt.wait(lambda: not waiting)

@@ -44,6 +44,7 @@ class SqlTable(ServerTable):
 
     def prepare(self, context: TopologyContext) -> None:
         super().prepare(context)
+        self._told: set[str] = set()
         self._new_reader().close()
 
     def cleanup(self) -> None:
@@ -69,4 +70,4 @@ class SqlTable(ServerTable):
     def _new_reader(self) -> KeyReader:
         from rainband.tables.sql_reader import KeyReader  # SQLAlchemy is slow to import
 
-        return KeyReader(self, self.url or self.context.secret(self.secret))
+        return KeyReader(self, self.url or self.context.secret(self.secret), self._told)

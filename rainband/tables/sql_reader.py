@@ -14,6 +14,7 @@ import sqlalchemy as sql
 
 from rainband import UsageError
 from rainband.connections.databases import engine_of, inode_of
+from rainband.connections.freshness import Freshness
 from rainband.formats import Fields
 from rainband.sources.sql_dialects import dialect_of
 from rainband.tables.contract import Found, TableUnavailable
@@ -33,7 +34,7 @@ VALUE_ERRORS = (1267, 1270, 1271, 1300, 3854, 3988, "42601", "42622")
 class KeyReader:
     """It keeps one connection, and no transaction between two calls. Raises UsageError for a wrong URL."""
 
-    def __init__(self, table: SqlTable, url: str) -> None:
+    def __init__(self, table: SqlTable, url: str, told: set[str]) -> None:
         self.table = table
         self.engine = engine_of("SqlTable", url)
         self.resources = ExitStack()
@@ -41,7 +42,7 @@ class KeyReader:
         self.connection: Any = None
         self.file = self.engine.url.database or "" if self.engine.name == "sqlite" else ""
         self.inode = inode_of(self.file)
-        self.told: set[str] = set()
+        self.told = told  # the kinds of notices so far, also of earlier readers
         self.sampled: set[str] = set()  # the key columns whose times were checked
 
     def close(self) -> None:
@@ -82,6 +83,7 @@ class KeyReader:
         self.statement = self.dialect.select(connection, rows.subquery("found"))
         self.join = KeyJoin(self.engine.dialect, stored, self.keys, selected, getattr(self.dialect, "timestamps", ()))
         self.connection = connection
+        self.freshness = Freshness()
 
     @property
     def _has_integer_array(self) -> bool:
@@ -109,7 +111,10 @@ class KeyReader:
         asked: dict[Any, list[Any]] = {}  # 17 and "17" are two keys with one row
         for key in keys:
             asked.setdefault(self._value(key), []).append(key)
-        self._warn([key for key in asked.pop(None, ()) if not (isinstance(key, tuple) and None in key)])
+        unfit = [key for key in asked.pop(None, ()) if not (isinstance(key, tuple) and None in key)]
+        if unfit and self.freshness.is_stale:  # `SqlTable.find` asks a new reader, in case the column was widened
+            raise TableUnavailable(f"the definition of the table {self.table.name} must be read again")
+        self._warn(unfit)
         # In SQLite, a time or a UUID has several spellings also in a column of text.
         is_spelled = self.engine.name == "sqlite" and not all(
             type(part) is key.kind for value in asked for key, part in zip(self.keys, self._parts(value), strict=True)

@@ -10,9 +10,10 @@ from zlib import crc32
 
 import numpy as np
 import pytest
-from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition, admin
 from hypothesis import given, settings
 
+from kit.connectors import until
 from kit.registry import Registry
 from kit.sinks import BATCHES, SLOW_FAULTS_S, Colour, prepared, reads_back, tuples, write_values, writing
 from rainband import (
@@ -25,6 +26,7 @@ from rainband import (
     Tuple,
     complete_topology,
 )
+from rainband.connections import freshness
 from rainband.error_kinds import SERVICE, outage_kind_of
 from rainband.formats import Avro, Raw
 from rainband.sinks import KafkaSink
@@ -287,3 +289,22 @@ def test_a_live_total_gives_each_update_once_although_rows_are_refused_and_the_b
             broker.process.send_signal(signal.SIGCONT)
         running.wait_until(lambda now: now.dead_letters == 3 and len(totals.rows()) >= len(expected), 60)
     assert totals.rows() == expected
+
+
+@pytest.mark.parametrize("at_least_once", [False, True])
+def test_changed_rules_of_a_topic_are_learned_before_a_row_is_rejected(broker, monkeypatch, at_least_once):
+    monkeypatch.setattr(freshness, "FRESH_S", 0)
+    monkeypatch.setattr(Batch, "is_at_least_once", at_least_once)
+    topic = Topic(broker, {"max.message.bytes": "2000", "cleanup.policy": "compact"})
+    client = admin.AdminClient(topic.client)
+    with writing(topic.sink(key="key")) as write:
+        for row, setting, value in [
+            ((1, None, "small"), "cleanup.policy", "delete"),
+            ((2, "k", "x" * 5000), "max.message.bytes", "20000"),
+        ]:
+            assert write("id key text", [row])
+            entry = admin.ConfigEntry(setting, value, incremental_operation=admin.AlterConfigOpType.SET)
+            resource = admin.ConfigResource("topic", topic.name, incremental_configs=[entry])
+            client.incremental_alter_configs([resource])[resource].result()
+            until(lambda row=row: not write("id key text", [row]))
+    assert [row[0] for row in topic.rows()] == [1, 2]

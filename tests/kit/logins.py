@@ -8,7 +8,11 @@ Describe the server with a `Login`, and pass one probe for each connector. All o
 Rows are pairs `(id, text)` from `kit.notes`.
 """
 
+import socket
+import socketserver
+import threading
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -35,6 +39,47 @@ class Login:
     secret_for: Callable
     set_password: Callable
     cut: Callable
+
+
+class Relay(socketserver.ThreadingTCPServer):
+    """Forwards connections to a port on loopback, so that a test can `cut` them without restarting a slow server."""
+
+    daemon_threads = True
+
+    def __init__(self, target_port):
+        super().__init__(("127.0.0.1", 0), socketserver.BaseRequestHandler)
+        self.port = self.server_address[1]
+        self.target_port = target_port
+        self.connections = set()
+        threading.Thread(target=self.serve_forever, args=[0.02], daemon=True).start()
+
+    def finish_request(self, client, address):
+        self.connections.add(client)
+        with suppress(OSError), socket.create_connection(("127.0.0.1", self.target_port)) as server:
+            answers = threading.Thread(target=_forward, args=[server, client], daemon=True)
+            answers.start()
+            _forward(client, server)
+            answers.join()
+        self.connections.discard(client)
+
+    def cut(self):
+        for connection in self.connections.copy():
+            with suppress(OSError):
+                connection.shutdown(socket.SHUT_RDWR)
+
+    def __exit__(self, *error):
+        self.shutdown()
+        self.cut()
+        self.server_close()
+
+
+def _forward(source, target):
+    with suppress(OSError):
+        target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        while data := source.recv(1 << 16):
+            target.sendall(data)
+    with suppress(OSError):
+        target.shutdown(socket.SHUT_RDWR)
 
 
 class SecretFolder:

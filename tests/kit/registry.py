@@ -41,7 +41,8 @@ class Registry(HTTPServer):
 
 class Handler(BaseHTTPRequestHandler):
     def do_GET(self):
-        body = json.loads(self.rfile.read(int(self.headers.get("Content-Length", 0))) or "{}")
+        content = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        body = json.loads(content) if content.startswith(b"{") else {}  # a token service gets a form
         if self.server.authorization in (None, self.headers.get("Authorization")):
             status, answer = self.server.answer(self.path, body)
         else:

@@ -9,7 +9,7 @@ from functools import partial
 from operator import attrgetter
 from uuid import uuid4
 
-from rainband import Batch, FailTuple, RainbandError, TopologyContext, Tuple
+from rainband import Batch, FailTuple, RainbandError, TopologyContext, Tuple, UsageError
 from rainband.connections.addresses import Address, checked_names
 from rainband.connections.clickhouse import CLICKHOUSE, ClickHouseConnection, ServerError
 from rainband.formats.plain import Columns
@@ -179,7 +179,7 @@ class ClickHouseSink(TableSink):
         try:
             self._clickhouse = self._clickhouse or ClickHouseConnection(self.address.server(self.context), self.table)
             yield self._clickhouse
-        except ConnectionError:
+        except (ConnectionError, UsageError):  # a user without rights sees no table
             self.cleanup()
             raise
 

@@ -12,12 +12,14 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
+from operator import length_hint
 from sys import maxsize
 from typing import Any
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 
 from rainband import Batch, FailTuple, Tuple, UsageError
+from rainband.connections.freshness import Freshness
 from rainband.connections.kafka import committed_offsets
 from rainband.sinks.kafka.topics import DEFAULT_BYTES, TopicRules, describe_topics
 from rainband.sinks.refusals import find_refused, reason_of_value
@@ -31,6 +33,7 @@ ROW_ERRORS = {
     **{code: KafkaError(code).str() for code in (KafkaError.INVALID_RECORD, KafkaError.INVALID_TIMESTAMP)},
 }
 ANY_PARTITION = -1
+OVERHEAD_BYTES = 100  # more than a message or a header needs beside its content
 
 Encode = Callable[[Sequence[Tuple]], list[list[Any]]]
 """Gives the topics, values and keys of the messages, and perhaps their timestamps and headers."""
@@ -44,6 +47,7 @@ class TopicProducer:
         self.client = client
         self.batch_bytes = int(client.get("batch.size", DEFAULT_BYTES))
         self.topics: dict[str, TopicRules] = {}
+        self.freshness = Freshness()
         # librdkafka's default partitioner spreads empty keys at random. Their CRC is 0, so that is their partition.
         is_spread = client.get("partitioner", "consistent_random") == "consistent_random"
         self.empty_key_partition = 0 if is_spread else ANY_PARTITION
@@ -66,9 +70,28 @@ class TopicProducer:
         self.producer_settings = {"message.max.bytes": largest, **self.client, **own}
         return self.producer_settings != before
 
+    def fit_to_messages(self, messages: list[list[Any]]) -> bool:
+        """As `fit_to_topics`, but it also looks up known topics again if stale rules may reject a message."""
+        names = set(messages[0])
+        if self.freshness.is_stale and self._may_reject(names, messages):
+            self.topics = {name: rules for name, rules in self.topics.items() if name not in names}
+            self.freshness = Freshness()
+        return self.fit_to_topics(names)
+
+    def _may_reject(self, names: set[str], messages: list[list[Any]]) -> bool:
+        _, values, keys, *more = messages
+        known = [self.topics[name] for name in names.intersection(self.topics)]
+        if any(rules.refusal or (rules.needs_keys and None in keys) for rules in known):
+            return True
+        size = OVERHEAD_BYTES + _most_bytes(values) + _most_bytes(keys)
+        if more:
+            size += max(map(_header_bytes, more[1]), default=0)
+        return size > int(self.producer_settings["message.max.bytes"])
+
     def refresh_topics(self) -> None:
         """Forget what is known, because a topic may have been changed or deleted."""
         self.topics = {}
+        self.freshness = Freshness()
         self.fit_to_topics([self.topic])
         if refusal := self.topics[self.topic].refusal:
             raise UsageError(refusal, "Check its name")
@@ -144,7 +167,7 @@ class TopicWriter(TopicProducer):
                 start = (self.rows_written or 0) if batch.number == self.number else 0
                 part = tups[start : start + self.part_rows]
                 messages, end = encode(part), start + len(part)
-                if self.fit_to_topics(messages[0]):
+                if self.fit_to_messages(messages):
                     self._connect(batch.writer)  # a new producer fences others, so ask again what is written
                     continue
                 self.check_messages(part, messages)
@@ -260,6 +283,15 @@ class TopicWriter(TopicProducer):
                 return waited_s
             self._raise_failure()  # messages behind a refused one would wait for ever
         raise TimeoutError(f"Kafka has not confirmed the messages in {self.flush_s} s, so fewer are sent at a time")
+
+
+def _most_bytes(parts: list[Any]) -> int:
+    """An upper bound for the size of these values or keys. A character takes up to four bytes."""
+    return max(map(length_hint, parts), default=0) * (4 if str in map(type, parts) else 1)
+
+
+def _header_bytes(headers: list[tuple[str, bytes | None]]) -> int:
+    return sum([OVERHEAD_BYTES + 4 * len(str(name)) + len(value or b"") for name, value in headers])
 
 
 def reason_of(error: Exception) -> str | None:

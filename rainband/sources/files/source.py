@@ -19,7 +19,7 @@ from rainband.formats import Avro, Csv, Format, Json, Lines, Parquet, Raw
 from rainband.formats.decoding import Decoder
 from rainband.formats.fields import Decoded
 from rainband.sources.contract import Block, Reader, Source, SourceContext
-from rainband.sources.files.finding import Entry, Files, LocalFiles
+from rainband.sources.files.finding import Entry, Files, LocalFiles, RemoteFiles
 from rainband.sources.files.moving import moved_files
 from rainband.sources.files.streams import HEAD, Content, Damaged
 from rainband.sources.files.tables import Rewritten, TableRecords
@@ -86,6 +86,7 @@ class FileSource(Source):
     sequential = True
     adds_path = False
     is_bounded = False
+    has_failed = False
     may_grow = False  # in a bounded run of followed files, whose last line may be incomplete
 
     def __init__(
@@ -129,7 +130,13 @@ class FileSource(Source):
                 self.tracker.add(name, Position(*position))
 
     def partitions(self) -> list[str]:
-        matching, self.listed_at = self.files.matching(followed=self.may_grow or not self.ends), self.context.now()
+        self.renew_after_failure()
+        try:
+            matching = self.files.matching(followed=self.may_grow or not self.ends)
+        except Exception:
+            self.has_failed = True
+            raise
+        self.listed_at = self.context.now()
         if self.may_grow and not matching:
             self.context.task.report_notice(f"no file matches {self.shown}")
         elif self.ends and not matching and not self.tracker.used:
@@ -140,6 +147,13 @@ class FileSource(Source):
         if self.has_versions and self.context.task.task_index == 0:
             self._check_versions(matching)
         return list(self.tracker.files)
+
+    def renew_after_failure(self) -> None:
+        """Read the secret again, and build a new client, if a listing or a read has failed."""
+        if self.has_failed and isinstance(self.files, RemoteFiles):
+            self.files.system.clear_instance_cache()
+            self.files = self.find(self.context)
+            self.has_failed = False
 
     def _check_versions(self, matching: list[Entry]) -> None:
         task, new = self.context.task, [entry for entry in matching if entry.path not in self.versions]
@@ -174,6 +188,7 @@ class FileSource(Source):
         return super().task_of(path if self.ends or self.blocking else family_of(path), tasks)
 
     def open(self, partition: str, position: Any) -> Reader:
+        self.renew_after_failure()
         file = self.tracker.files[partition]
         if position is not None:
             file.position = Position(*position)._replace(inode=file.position.inode)
@@ -235,7 +250,11 @@ class FileReader(Reader):
         if self.source.has_versions:
             is_due = self.source.has_turn(file.name, is_due, is_readable and not is_due and entry != self.stalled)
         if entry is not None and is_due:
-            block = self._take(entry, limit)
+            try:
+                block = self._take(entry, limit)
+            except Exception:
+                self.source.has_failed = True
+                raise
             self.position = tuple(file.position)
         if block is None and file.is_gone:
             block = self._leave()

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import socket
 import ssl
 import threading
 from base64 import b64decode
 from collections import deque
+from collections.abc import Iterable
 from contextlib import suppress
 from datetime import UTC, datetime
 from hmac import compare_digest
@@ -76,6 +78,7 @@ class WebhookServer:
             ssl_certfile=tls.get("cert"), ssl_keyfile=tls.get("key"), ssl_ca_certs=tls.get("ca"),
             ssl_cert_reqs=ssl.CERT_REQUIRED if "ca" in tls else ssl.CERT_NONE, timeout_keep_alive=KEEP_ALIVE_S,
         )  # fmt: skip
+        self.tls_changed_at = _changed_at(tls.values())
         try:
             config.load()
             family = socket.AF_INET6 if ":" in host else socket.AF_INET
@@ -93,6 +96,19 @@ class WebhookServer:
 
     def read_tokens(self) -> None:
         self.tokens = self.source.tokens()
+
+    def renew_certificates(self) -> None:
+        """Use the TLS files for new connections if they have changed, as soon as they are complete and match."""
+        tls, context = self.source.tls, self.server.config.ssl
+        if context is None or (changed_at := _changed_at(tls.values())) == self.tls_changed_at:
+            return
+        with suppress(OSError):
+            # A scratch context comes first, because a failed load would leave the real one without a key.
+            for target in ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), context:
+                target.load_cert_chain(tls["cert"], tls.get("key"))
+                if "ca" in tls:
+                    target.load_verify_locations(tls["ca"])
+            self.tls_changed_at = changed_at
 
     def take(self) -> Post | None:
         try:
@@ -228,3 +244,10 @@ def _token_of(request: Request) -> bytes:
         with suppress(ValueError):
             return b64decode(given).partition(b":")[2]
     return given.strip() if scheme.lower() == b"bearer" else b""
+
+
+def _changed_at(paths: Iterable[str]) -> list[int]:
+    try:
+        return [os.stat(path).st_ctime_ns for path in paths]
+    except OSError:
+        return []

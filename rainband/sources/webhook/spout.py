@@ -128,6 +128,7 @@ class WebhookReader(QueueReader):
 
     def lag(self) -> int:
         self.server.read_tokens()
+        self.server.renew_certificates()
         return len(self.arrived) + sum([len(post.records) for post in self.server.untaken.copy()])
 
     def close(self) -> None:

@@ -4,6 +4,7 @@ from dataclasses import dataclass
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from ipaddress import ip_address
+from types import SimpleNamespace
 from uuid import UUID
 
 import numpy as np
@@ -247,3 +248,16 @@ def test_rows_wait_while_the_server_is_down(request, tmp_path, kind):
         send(1000)
         until(lambda: len(written()) >= 1500 and not failures(), failures)
     assert sorted(written(), key=lambda row: row[0]) == sorted([(number % 7, number) for number in range(1500)])
+
+
+def test_a_widened_key_column_is_learned_before_a_key_misses(database):
+    execute(database, "CREATE TABLE widened (id INT PRIMARY KEY)")
+    notices = []
+    widened = SqlTable("widened", key="id", url=database.url)
+    widened.prepare(SimpleNamespace(report_notice=notices.append))
+    assert widened([2**70]) == {}
+    execute(database, "ALTER TABLE widened ALTER id TYPE NUMERIC", f"INSERT INTO widened VALUES ({2**70})")
+    widened._reader.freshness = SimpleNamespace(is_stale=True)
+    assert widened([2**70]) == {2**70: {"id": 2**70}}
+    widened.cleanup()
+    assert len(notices) == 1

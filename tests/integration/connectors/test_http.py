@@ -1,9 +1,12 @@
 import gzip
 import json
+import shutil
+import ssl
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
 
 import httpx
 import pytest
@@ -259,3 +262,15 @@ def test_in_sql(receiver, client, later):
         CREATE TABLE b (id INT, text TEXT) WITH (connector = 'http', url = '{receiver.url}');
         INSERT INTO b FROM a WHERE id > 0"""
     check_query(script, lambda: sent.done() and receiver.rows() == notes(1, 3))
+
+
+def test_a_webhook_serves_a_renewed_certificate_once_its_key_has_come(tmp_path):
+    (cert, key), port = certificate(tmp_path), free_port()
+    (tmp_path / "new").mkdir()
+    renewed = certificate(tmp_path / "new")
+    old = Path(cert).read_text()
+    with reading(WebhookSpout(port=port, of=Note, tls={"cert": cert, "key": key})) as hook:
+        for source, target, served in (renewed[0], cert, old), (renewed[1], key, Path(renewed[0]).read_text()):
+            shutil.copy(source, target)
+            hook.reader.lag()
+            assert ssl.get_server_certificate(("127.0.0.1", port)) == served

@@ -1,4 +1,5 @@
 import gc
+import subprocess
 from uuid import uuid4
 
 import pytest
@@ -6,10 +7,13 @@ from paho.mqtt.exception import MQTTException
 from paho.mqtt.properties import PacketTypes, Properties
 from servers import free_port
 from servers.brokers import MESSAGE_BYTES_MAX, Mosquitto
+from servers.daemon import program
 
 from kit.connectors import check_failing, check_query, one_more, piped, reading, serving, survive, until
+from kit.logins import SECRET, Login, SinkProbe, SpoutProbe, check_login
 from kit.notes import Note, notes
 from kit.sinks import FAULTS_S, writing
+from rainband.connections import freshness
 from rainband.formats import Json, Raw
 from rainband.sinks import MqttSink
 from rainband.sources import MqttSpout
@@ -187,3 +191,32 @@ def test_in_sql(server):
     out, rest = Topic(server, "b"), f"(id INT, text TEXT) WITH (connector = 'mqtt', url = '{server.url}')"
     script = f"CREATE TABLE a {rest}; CREATE TABLE b {rest}; INSERT INTO b FROM a"
     check_query(script, lambda: out.rows() == notes(2, 3))
+
+
+def test_login_contract(server):
+    def set_password(password):
+        argv = [program("mosquitto_passwd", "mosquitto"), "-b", "passwords", "app", password]
+        subprocess.run(argv, cwd=server.directory, check=True, capture_output=True)
+        server.kill()
+        server.start()
+
+    with (server.directory / "rights").open("a") as rights:
+        rights.write("user app\ntopic #\n")
+    incoming, outgoing = Topic(server, "login-in"), Topic(server, "login-out")
+    spout = MqttSpout("login-in", secret=SECRET, of=Note, client_id="login-in")
+    check_login(
+        Login(lambda password: f"mqtt://app:{password}@127.0.0.1:{server.port}", set_password, cut=lambda: None),
+        SpoutProbe(spout, incoming.send, exactly_once=False),
+        SinkProbe(MqttSink("login-out", secret=SECRET), outgoing.rows, exactly_once=False),
+    )
+
+
+def test_a_stale_packet_limit_is_asked_for_again_before_a_row_is_rejected(server, monkeypatch):
+    sink, rows = MqttSink("large", url=server.url), [(1, "x" * 1000)]
+    with writing(sink) as write:
+        assert not write("id text", rows)
+        sink.sender.bytes_max = 500  # Mosquitto cannot raise its limit without a restart, but other brokers can
+        monkeypatch.setattr(freshness, "FRESH_S", 3600)
+        assert "packets over 500" in write("id text", rows)[1]
+        monkeypatch.setattr(freshness, "FRESH_S", 0)
+        assert not write("id text", rows)

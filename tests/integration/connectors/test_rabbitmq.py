@@ -2,14 +2,17 @@ import json
 import os
 import signal
 import struct
+import subprocess
 from contextlib import contextmanager
 
 import pika
 import pytest
 from servers import free_port
 from servers.brokers import MESSAGE_BYTES_MAX, RabbitMq
+from servers.daemon import program
 
 from kit.connectors import check_failing, check_query, one_more, piped, reading, serving, survive, until
+from kit.logins import SECRET, Login, Relay, SinkProbe, SpoutProbe, check_login
 from kit.notes import Note, notes
 from kit.reading import keeping, kept
 from kit.sinks import FAULTS_S, prepared, tuples, writing
@@ -249,3 +252,21 @@ def test_in_sql(server):
     out, rest = Queue(server, "b"), f"(id INT, text TEXT) WITH (connector = 'rabbitmq', url = '{server.url}')"
     script = f"CREATE TABLE a {rest}; CREATE TABLE b {rest}; INSERT INTO b FROM a WHERE id > 0"
     check_query(script, lambda: out.rows() == notes(1, 3))
+
+
+def test_login_contract(server):
+    def set_password(password):
+        calls = (
+            'catch {0}:add_user(<<"app">>, <<"x">>, <<"test">>), {0}:change_password(<<"app">>, <<"{1}">>, <<"test">>),'
+            '{0}:set_permissions(<<"app">>, <<"/">>, <<".*">>, <<".*">>, <<".*">>, <<"test">>).'
+        ).format("rabbit_auth_backend_internal", password)
+        argv = [program("rabbitmqctl", "rabbitmq-server"), "eval", calls]
+        subprocess.run(argv, env=server.environment, check=True, capture_output=True)
+
+    incoming, outgoing = Queue(server, "login-in"), Queue(server, "login-out")
+    with Relay(server.port) as relay:
+        check_login(
+            Login(lambda password: f"amqp://app:{password}@127.0.0.1:{relay.port}", set_password, relay.cut),
+            SpoutProbe(RabbitSpout("login-in", secret=SECRET, of=Note), incoming.send, exactly_once=False),
+            SinkProbe(RabbitSink("login-out", secret=SECRET), outgoing.rows, exactly_once=False),
+        )

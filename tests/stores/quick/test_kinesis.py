@@ -170,3 +170,16 @@ def test_mistakes_are_named(kinesis):
     with LocalCluster(secrets=SECRETS) as cluster:
         running = cluster.submit(keeping(spout_of(kinesis, "typo")))
         until(lambda: re.search("the Kinesis stream typo.*not found", str(running.statistics().health)), running.errors)
+
+
+def test_a_raised_size_limit_is_learned_before_a_row_is_rejected(kinesis, monkeypatch):
+    monkeypatch.setattr("rainband.connections.freshness.FRESH_S", 0)
+    name, summary = kinesis.create(), {"MaxRecordSizeInKiB": 1}
+    sink, rows = prepared_sink(kinesis, name), [(1, "x" * 2000)]
+    monkeypatch.setattr(sink.stream, "describe", lambda: summary)
+    with pytest.raises(FailTuple):
+        sink.write(tuples("id text", rows), Batch("w-1"))
+    summary["MaxRecordSizeInKiB"] = 2
+    sink.write(tuples("id text", rows), Batch("w-2"))
+    sink.cleanup()
+    assert kinesis.rows(name) == rows
