@@ -44,6 +44,30 @@ def report_settings(
     return {"changed_settings": {one.name: {"old": one.old, "new": one.new} for one in changes}, "kept_settings": kept}
 
 
+def report_source_changes(
+    before: Plan | None, new: Plan, dropped: Sequence[str], renamed: Mapping[str, str], caution: Callable[[str], None]
+) -> None:
+    """Warn about the options of spouts that do not apply to what they have already read."""
+    from rainband.checkpoints.mapping import StateMapping, savepoint_of_positions
+    from rainband.checkpoints.source_changes import field_notices, start_notices
+
+    if before is None:
+        return
+    try:
+        mapping = StateMapping(savepoint_of_positions(before, {}, dropped, renamed), new)
+    except Refused:  # the options may name what an even earlier version had
+        return
+    for name, old in sorted(before.components.items()):
+        spout = new.components.get(mapping.component(name))
+        if spout is None or not old.seeks:
+            continue
+        notices = list(start_notices(spout.id, old.start, spout.start))
+        if spout.captures_changes and "default" in old.streams and "default" in spout.streams:
+            notices += field_notices(spout.id, old.streams["default"].fields, spout.streams["default"].fields)
+        for notice in notices:
+            caution(notice)
+
+
 def print_dry_run(
     name: str,
     outcomes: Sequence[Outcome],

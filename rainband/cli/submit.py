@@ -12,7 +12,14 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from rainband.cli import options
-from rainband.cli.deploy_checks import point_to_rollback, print_dry_run, report_passed, report_settings, roll_back
+from rainband.cli.deploy_checks import (
+    point_to_rollback,
+    print_dry_run,
+    report_passed,
+    report_settings,
+    report_source_changes,
+    roll_back,
+)
 from rainband.cli.failures import FirstErrors, describe_error
 from rainband.cli.from_storm import StormTarget, storm_options
 from rainband.cli.if_changed import find_running_plan, make_fingerprint
@@ -287,6 +294,7 @@ def submit_command(
         report(f"would upload {describe_upload(uploaded)}")
         print_left_behind(left_behind, report)
         changes = report_settings(running_plan, topology.plan, report, caution)
+        report_source_changes(running_plan, topology.plan, drop_state, renamed, caution)
         return print_dry_run(topology.name, found, as_json, topology.plan.labels, changes | sent)
     if uploaded is not None:
         print_upload_size(uploaded, warn)
@@ -323,6 +331,7 @@ def submit_command(
     for removed in sorted(set(before or ()) - spouts):
         caution(f"the spout {removed} no longer exists, so its position is deleted")
     document |= report_settings(old_plan, topology.plan, report, caution)
+    report_source_changes(old_plan, topology.plan, drop_state, renamed, caution)
     if start_from is not None:
         document["tables"] = tables = running.table_notes()
         for line in tables:
@@ -397,7 +406,7 @@ def report_guarantee(
     from rainband.topology.delivery import AT_LEAST_ONCE, delivery_of
 
     spouts = [c for _, c in sorted(topology.plan.components.items()) if c.kind == "spout"]
-    starts = {spout.id: start_of(topology.components[spout.id], spout.id, before) for spout in spouts}
+    starts = {spout.id: start_of(topology.components[spout.id], spout, before) for spout in spouts}
     unread = unread_dead_letters(topology.plan)
     deliveries = {name: mode for name in topology.plan.components if (mode := delivery_of(topology.plan, name))}
     has_early_sink = AT_LEAST_ONCE in deliveries.values()
@@ -520,14 +529,15 @@ def parse_renames(texts: tuple[str, ...]) -> dict[str, str]:
     return found
 
 
-def start_of(spout: object, name: str, before: tuple[str, ...] | None) -> str:
+def start_of(spout: object, plan: ComponentPlan, before: tuple[str, ...] | None) -> str:
     """Say where a spout starts to read. `before` has the spouts from which a new topology can continue."""
+    from rainband.checkpoints.source_changes import describe_start
     from rainband.topology.components import can_seek
 
-    if before is not None and name in before:
+    if before is not None and plan.id in before:
         return "resumes where the old one stopped"
     if can_seek(spout):
-        return "starts from the beginning"
+        return f"starts {describe_start(plan.start)}"
     if before is None or getattr(spout, "delivery_guarantee", None):  # a queue knows where to go on
         return ""
     return "starts over, because it has no position()"

@@ -76,7 +76,7 @@ class Client:
         With `start_from`, the topology resumes from that savepoint. With `replace`, it inherits the old topology's
         state in the same way. If any of that state has no matching component, the submit is rejected. `drop_state`
         lists state to discard. `rename_state` maps old names to new ones. Both accept component names or
-        "COMPONENT.NAME". If the state of a spout is dropped, it reads from the beginning. "*" drops everything, as for
+        "COMPONENT.NAME". If the state of a spout is dropped, it reads from its start. "*" drops everything, as for
         a new topology. If the new code cannot load a stored value, `replace` raises Refused and the old topology keeps
         running. With `skip_unloadable`, such values are discarded instead.
 

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from rainband.checkpoints.mapping import StateMapping, keeps_nothing, savepoint_of_positions
 from rainband.checkpoints.new_columns import QUERY
+from rainband.checkpoints.source_changes import describe_start
 from rainband.client.blobs import Control
 from rainband.client.deploys import rollback_target
 from rainband.client.running import Running
@@ -98,7 +99,7 @@ def without_predecessor(new: ComponentPlan) -> Outcome:
         why = "it has no position(), so its source decides where it begins"
         return Outcome(new.id, "keeps nothing", why, reason="no_position")
     if new.kind == "spout":
-        return Outcome(new.id, "starts over", "it reads from the beginning", reason="from_beginning")
+        return Outcome(new.id, "starts over", f"it reads {describe_start(new.start)}", reason="from_beginning")
     if new.stateful and not keeps_nothing(new):
         return Outcome(new.id, "starts over", "it starts without state", reason="without_state")
     return Outcome(new.id, "keeps nothing")

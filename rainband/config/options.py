@@ -25,7 +25,9 @@ KIND_WORDS = {
 
 @dataclass(frozen=True)
 class Option:
-    """One setting. `kind` is a key of KIND_WORDS. `low` and `high` are inclusive. None is allowed if it is the default.
+    """One setting. `kind` is a key of KIND_WORDS. `low` and `high` are inclusive.
+
+    None is allowed if it is the default, or with `is_optional`.
 
     `scope` says what can have it: "topology", "component" (a topology or one of its components) or "daemon".
     """
@@ -39,6 +41,11 @@ class Option:
     low: float | None = None
     high: float | None = None
     choices: tuple[str, ...] = ()
+    is_optional: bool = False
+
+    @property
+    def allows_none(self) -> bool:
+        return self.default is None or self.is_optional
 
     @property
     def env(self) -> str:
@@ -56,7 +63,7 @@ class Option:
             words += f" of at least {self.low:,.15g}"
         if self.unit:
             words += f", in {self.unit}"
-        return words + (", or none" if self.default is None else "")
+        return words + (", or none" if self.allows_none else "")
 
 
 FIXED_SIZE = {"topology.autoscale.workers.max": None}  # for runs in one process, where more workers would not help
@@ -124,6 +131,8 @@ def _options() -> Iterator[Option]:
     yield _whole("topology.max.value.bytes", 64 << 20, 1024, 1023 << 20, "size limit for a serialized value", "bytes")
     letters = "storage limit per task for dead letters, and separately for late rows"
     yield _whole("topology.dead.letters.max.bytes", 32 << 20, 0, 1 << 30, letters, "bytes", COMPONENT)
+    bad = "a source holds its position after this many bad records in a row; none: dead-letter them all"
+    yield Option("topology.source.bad.records.max", "int", 100, bad, COMPONENT, "", 1, 10**9, is_optional=True)
     fails = "in a stateful topology, fail the topology instead of dead-lettering a row"
     yield Option("topology.fail.on.dead.letter", "bool", False, fails, COMPONENT)
     refused = "how long rows wait for a service that rejects every call (429, 503); none: no limit"

@@ -138,7 +138,7 @@ def _unknown(keys: list[object], where: str) -> InvalidConfig:
 
 def check_value(option: Option, value: object, where: str = "") -> Any:
     """Convert `value` to the option's type. Raises InvalidConfig with the key, the value and what is allowed."""
-    if value is None and option.default is None:
+    if value is None and option.allows_none:
         return None
     if isinstance(value, timedelta) and option.unit in PER_SECOND:
         value = in_seconds(value * PER_SECOND[option.unit])

@@ -99,7 +99,7 @@ def _typed(values: Mapping[str, object]) -> dict[str, object]:
 
 
 def _from_text(option: Option, text: str) -> object:
-    if option.default is None and text.strip().lower() in ("", "none", "null"):
+    if option.allows_none and text.strip().lower() in ("", "none", "null"):
         return None
     if option.kind == "str":
         return text

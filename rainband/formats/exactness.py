@@ -41,9 +41,15 @@ def deeply_plain(value: Any) -> Any:
     return [deeply_plain(item) for item in value] if isinstance(value, list) else value
 
 
+def _is_same_instant(given: Any, kept: Any) -> bool:
+    """In the hour that repeats in autumn, == finds a time unequal to every time in another zone."""
+    are_aware = all(isinstance(value, datetime) and value.utcoffset() is not None for value in (given, kept))
+    return are_aware and not given - kept
+
+
 def check_kept(given: Any, kept: Any, name: str = "") -> None:
     """Raises ValueError if `kept`, which was read back, has lost something of `given`."""
-    if given == kept:
+    if given == kept or _is_same_instant(given, kept):
         return
     if isinstance(given, dict) and isinstance(kept, dict):
         for key, value in given.items():

@@ -80,7 +80,8 @@ class Block:
     `layout` is the records' format, provided that any parser for that format reads them correctly, and `columns` maps
     each CSV column to its field. If the records are whole tables, `more_rows` is the number of rows in excess of the
     number of records. If `proves_decoding` is false, the rows are only placeholders for bad records, and are no
-    evidence that the source can decode anything.
+    evidence that the source can decode anything. Given an index, `is_inconclusive` returns True if that record is no
+    evidence either way, such as a deletion, which has only a key.
     """
 
     records: Any
@@ -95,6 +96,7 @@ class Block:
     columns: Sequence[str] = ()
     more_rows: int = 0
     proves_decoding: bool = True
+    is_inconclusive: Callable[[int], bool] | None = None
 
     def __len__(self) -> int:
         return len(self.records)
@@ -162,6 +164,11 @@ class Source:
     """What `submit` says about it in a topology with state, if `replays` does not say it all."""
 
     context: SourceContext
+    _captures_changes = False  # it emits the rows of a table once, and then only those that change
+
+    def _describe_start(self) -> str:
+        """Where it begins without a position, in the terms of `checkpoints.source_changes`."""
+        return ""
 
     def reads_from(self) -> Mapping[str, str | Sequence[str]]:
         """Identify what the positions refer to, such as {"server": "db:5432", "table": ["a", "b"]}. Deploys compare it.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from datetime import datetime
 from itertools import repeat
 from math import isfinite
@@ -13,6 +13,7 @@ from rainband import EventTime, ValueRefused
 from rainband.formats.fields import Decoded, Row, attempt
 from rainband.sources.contract import Block
 from rainband.sources.deletions import Tombstone
+from rainband.topology.event_times import watching_repeated_hours
 
 PLAINLY_SECONDS = 1e10
 
@@ -20,7 +21,8 @@ PLAINLY_SECONDS = 1e10
 class Dating:
     """For a spout with this `event_time` and these fields."""
 
-    def __init__(self, event_time: Any, fields: Sequence[str]) -> None:
+    def __init__(self, event_time: Any, fields: Sequence[str], notify: Callable[[str], None]) -> None:
+        event_time = watching_repeated_hours(event_time, notify)
         self.is_dated = event_time is not None
         self.method = event_time if callable(event_time) else None
         self.how = event_time if isinstance(event_time, EventTime) else EventTime("FIELD")

@@ -10,6 +10,7 @@ from datetime import datetime
 from typing import Any, ClassVar
 
 from rainband import EventTime, UsageError, Wakeup
+from rainband.checkpoints.source_changes import start_text
 from rainband.connections.addresses import REDIS, Address, checked_names
 from rainband.connections.redis import RedisConnection, StreamBell
 from rainband.formats import Format
@@ -78,6 +79,11 @@ class RedisSource(MessageSource):
         "timestamp": lambda entry: order(entry[1].decode())[0] / 1000,
     }
     blocking = True
+
+    def _describe_start(self) -> str:
+        if self.begin.endswith(f"-{2**64 - 1}"):  # the last id before a time
+            return start_text((order(self.begin)[0] + 1) / 1000)
+        return self.begin
 
     def reads_from(self) -> dict[str, str | list[str]]:
         return {**self.address.place(), "stream": self.streams}

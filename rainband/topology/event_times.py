@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
+from copy import copy
 from dataclasses import KW_ONLY, dataclass
 from datetime import UTC, date, datetime, timedelta, tzinfo
-from typing import Any
+from functools import partial
+from typing import Any, ClassVar
 from zoneinfo import ZoneInfo
 
 from rainband.clock import to_seconds
@@ -18,6 +21,10 @@ COMPACT_DATE = re.compile(r"(19|20)\d\d(0[1-9]|1[012])[0-3]\d")
 RFC_2822 = re.compile(r"(\w{3}, *)?\d\d? +\w{3} +\d+ +\d\d?:\d\d(:\d\d)?(\s+(?![AP]M)([+-]\d{4}|[A-Z]+)( \(.*\))?)?")
 CTIME = re.compile(r"\w{3} \w{3} +\d\d? \d\d:\d\d:\d\d( (?![AP]M)([+-]\d{4}|[A-Z]+))? \d{4}")  # also of `date`, tweets
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+AMBIGUOUS = (
+    "the local time {} is ambiguous in {}, because the clocks go back then. Rows from both hours get the {} one, so "
+    "windows there may be wrong and rows may be late. Send times in UTC, or with their offset"
+)
 
 
 @dataclass(frozen=True)
@@ -26,7 +33,7 @@ class EventTime:
 
     `unit` is the unit of numeric timestamps since 1970: "s", "ms", "us" or "ns". `format` is a strptime format, for
     text that is neither ISO 8601 nor RFC 2822. `zone` is the time zone to assume for naive times, such as
-    "America/New_York".
+    "America/New_York". A time in the hour that repeats in autumn counts as the earlier one, with a notice.
 
     A record without a time is dead-lettered. With `missing`, the spouts in `rainband.sources` can "skip" it instead, or
     emit it with the time of the "previous" record.
@@ -43,6 +50,7 @@ class EventTime:
     format: str | None = None
     zone: str | tzinfo | None = None
     missing: str | None = None
+    _watch: ClassVar[RepeatedHourWatch | None] = None  # set in the copy that `watching_repeated_hours` makes
 
     def __post_init__(self) -> None:
         if self.missing not in (None, "skip", "previous"):
@@ -67,6 +75,8 @@ class EventTime:
             zone: Any = self._zone()
             if zone is None:
                 raise self._refusal(value, "has no time zone", 'zone="UTC"')
+            if self._watch is not None:
+                self._watch.check(found, zone)
             # A zone of pytz gives the offset of the 19th century to `replace`.
             found = zone.localize(found) if hasattr(zone, "localize") else found.replace(tzinfo=zone)
         return found.timestamp()
@@ -120,6 +130,38 @@ class EventTime:
     def _refusal(self, value: object, why: str, argument: str) -> ValueRefused:
         fix = f'Say how to read it, for example event_time=EventTime("{self.field}", {argument})'
         return ValueRefused(f"event_time is {value!r:.80}, which {why}", fix)
+
+
+class RepeatedHourWatch:
+    """Gives a notice for the first ambiguous local time of each year."""
+
+    def __init__(self, notify: Callable[[str], None]) -> None:
+        self.notify = notify
+        self.years: set[int] = set()
+
+    def check(self, local: datetime, zone: Any) -> None:
+        if local.fold or local.year in self.years:
+            return
+        if hasattr(zone, "localize"):  # pytz ignores `fold`, and chooses standard time
+            earlier, later = zone.localize(local, is_dst=True), zone.localize(local, is_dst=False)
+            is_repeated = earlier != later and zone.normalize(later).replace(tzinfo=None) == local
+        else:
+            is_repeated = zone.utcoffset(local) > zone.utcoffset(local.replace(fold=1))
+        if is_repeated:
+            self.years.add(local.year)
+            self.notify(AMBIGUOUS.format(local, zone, "later" if hasattr(zone, "localize") else "earlier"))
+
+
+def watching_repeated_hours(event_time: Any, notify: Callable[[str], None]) -> Any:
+    """A spout's `event_time`, which calls `notify` if it meets an ambiguous local time."""
+    if type(event_time) is partial and event_time.args:  # as streams wrap it
+        first, *others = event_time.args
+        return partial(event_time.func, watching_repeated_hours(first, notify), *others, **event_time.keywords)
+    if not isinstance(event_time, EventTime) or event_time._zone() in (None, UTC):
+        return event_time
+    watching = copy(event_time)
+    object.__setattr__(watching, "_watch", RepeatedHourWatch(notify))
+    return watching
 
 
 def standard_time(text: str) -> datetime:

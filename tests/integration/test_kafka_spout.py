@@ -2,7 +2,9 @@
 
 import json
 import shutil
+import time
 from contextlib import closing
+from math import inf
 from typing import ClassVar
 from uuid import uuid4
 
@@ -22,6 +24,7 @@ from rainband.formats import Avro, Json, Protobuf
 from rainband.formats.schemas import message_encoder
 from rainband.sinks import KafkaSink
 from rainband.sources import IterableSpout, KafkaSpout
+from rainband.sources.kafka import watching
 from rainband.sources.kafka.watching import EARLIEST, Subscription, Watcher
 from rainband.streams import StreamBuilder
 from rainband.testing import check_source
@@ -217,7 +220,7 @@ def test_a_leader_that_is_not_ready_is_a_problem_only_if_that_lasts():
             raise KafkaException(KafkaError(KafkaError.NOT_LEADER_FOR_PARTITION))
 
     settings = {"bootstrap.servers": "", "group.id": "shop", "log_level": 0}
-    watcher = Watcher(settings, Subscription(["orders"], None, EARLIEST, 1), (), bool)
+    watcher = Watcher(settings.copy, Subscription(["orders"], None, EARLIEST, 1), (), bool)
     watcher._look, watcher.stopped.wait = look, lambda seconds: problems.append(watcher.problem) or not is_ready
     watcher.run()
     assert [looks for looks, problem in enumerate(problems) if problem] == [10]
@@ -299,3 +302,51 @@ def test_positions_move_when_spreading_changes(broker, cluster, bolt):
             topic.send([turn])
         running.wait_until(lambda now, turn=turn: [n for n, _ in Note.seen].count(turn) == 3 and not now.pending, 60)
         assert (len(Note.seen), len(set(Note.seen))) == (3, 3 if spreads else 1)
+
+
+def read_until_drained(cluster, spout, meanwhile=lambda running: None, tasks=1):
+    running = cluster.submit(keeping(spout, tasks))
+    meanwhile(running)
+    until(lambda: running.statistics().drained, running.errors)
+    numbers = sorted(row[0] for row in kept(running))
+    running.kill(wait_s=0)
+    return numbers
+
+
+def test_two_ranges_of_time_meet_without_a_gap_or_an_overlap(broker, cluster):
+    topic, hour_ago = Topic(broker, 3), int(time.time()) - 3600  # the third partition stays empty
+    for number, second in enumerate([0, 10, 20, 15, 30]):
+        topic.send([number], partition=0, timestamp=(hour_ago + second) * 1000)
+    topic.send([5], partition=1, timestamp=(hour_ago + 12) * 1000)
+    assert read_until_drained(cluster, topic.spout(start=hour_ago + 5, end=hour_ago + 20), tasks=2) == [1, 5]
+    assert read_until_drained(cluster, topic.spout(start=hour_ago + 20, end=hour_ago + 99)) == [2, 3, 4]
+
+
+def test_an_end_in_the_future_is_waited_for_also_across_a_kill(broker, cluster, monkeypatch):
+    monkeypatch.setattr(watching, "END_GRACE_S", inf)  # until the test lets the end pass
+    topic, end = Topic(broker, 2), int(time.time()) - 60
+    before, after = (end - 1) * 1000, end * 1000
+
+    def send_around_the_end(running):
+        topic.send([0], partition=0, timestamp=before)
+        topic.send([8], partition=0, timestamp=after)
+        topic.send([9], partition=0, timestamp=before)
+        assert numbers_after(running, 1) == [0]
+        cluster.kill_worker("rows")
+        topic.send([1], partition=1, timestamp=before)
+        assert sorted(numbers_after(running, 2)) == [0, 1]
+        assert not running.statistics().drained
+        monkeypatch.setattr(watching, "END_GRACE_S", 0)
+
+    assert read_until_drained(cluster, topic.spout(end=end), send_around_the_end) == [0, 1]
+
+
+def test_a_deploy_continues_behind_an_end_and_reports_that_it_ignores_start(broker, cluster):
+    topic, hour_ago = Topic(broker), int(time.time()) - 3600
+    for number in range(6):
+        topic.send([number], timestamp=(hour_ago + number) * 1000)
+    running = cluster.submit(keeping(topic.spout(end=hour_ago + 3)))
+    until(lambda: running.statistics().drained, running.errors)
+    running = cluster.submit(keeping(topic.spout(start="latest")), replace=True)
+    assert numbers_after(running, 6) == list(range(6))
+    assert "start=latest is ignored" in str(running.errors())

@@ -4,6 +4,7 @@ from kit.pages import DOCS, Reader, blocks_of
 
 
 def text_of(name):
+    """A page outside docs/connectors is named like "../recipes/backfill"."""
     return (DOCS / "connectors" / f"{name}.md").read_text()
 
 

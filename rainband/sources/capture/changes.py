@@ -28,6 +28,8 @@ class Relation:
         self.identity = self.key
         self.reader_key: list[int] = []
         self.wanted: list[int] | None = None
+        self.is_outdated = False  # it lacks a wanted column, so its changes are dead letters that no deploy could avoid
+        self.lacks_key = False  # it lacks a wanted column of the table's present key
 
     def column(self, changes: list[Change], place: int) -> list[Any]:
         """The values that whole changes have in a column."""

@@ -6,8 +6,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from copy import copy
 from typing import Any, Self
 
+from rainband.checkpoints.source_changes import CHANGES_ONLY
 from rainband.formats.fields import Decoded, plain_name
-from rainband.sources.capture.changes import Change
+from rainband.sources.capture.changes import DELETE, TRUNCATE, Change
 from rainband.sources.capture.rows import RowMaker, values_of
 from rainband.sources.contract import Block, SourceContext
 from rainband.sources.messages import MessageSource
@@ -19,6 +20,7 @@ class CaptureSource(MessageSource):
     tables: list[str]
     op_field: str
     as_dict: bool
+    snapshot: bool
     rows: RowMaker
     reader_key: Sequence[str] = ()
     """The columns by which a query replaces and deletes its rows."""
@@ -26,6 +28,10 @@ class CaptureSource(MessageSource):
     """In the result of `shared_by`, the source of each table."""
 
     blocking = True
+    _captures_changes = True
+
+    def _describe_start(self) -> str:
+        return "" if self.snapshot else CHANGES_ONLY
 
     def start(self, context: SourceContext) -> None:
         super().start(context)
@@ -62,6 +68,7 @@ class CaptureSource(MessageSource):
     def block_of(self, changes: list[Change]) -> Block:
         block = self.block(changes, changes, self.origin)
         block.raw = lambda index: _raw(changes[index])
+        block.is_inconclusive = lambda index: _is_inconclusive(changes[index])
         return block
 
     def decode(self, records: Sequence[Any]) -> list[Decoded]:
@@ -69,6 +76,10 @@ class CaptureSource(MessageSource):
             return self.rows.rows(records)
         again = RowMaker(self.context.decoder, self.op_field, as_dict=self.as_dict)
         return [again.row(**raw) for raw in records]
+
+
+def _is_inconclusive(change: Change) -> bool:
+    return change.op in (DELETE, TRUNCATE) or change.relation.is_outdated
 
 
 def _raw(change: Change) -> dict[str, Any]:

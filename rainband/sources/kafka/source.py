@@ -9,13 +9,14 @@ from operator import attrgetter
 from typing import Any, NamedTuple
 
 from rainband import UsageError, Wakeup
+from rainband.checkpoints.source_changes import start_text
 from rainband.extras import missing_extra
 from rainband.formats.fields import Decoded
 from rainband.sources.contract import Block, Reader, Source, SourceContext
 from rainband.sources.kafka.messages import Messages
 from rainband.sources.kafka.settings import DEFAULTS, FIXED, WITHOUT_TRACE, overruled_settings
 from rainband.sources.kafka.waiting import Waiter
-from rainband.sources.kafka.watching import TIMEOUT_S, Extent, Subscription, Watcher, topic_and_number
+from rainband.sources.kafka.watching import TIMEOUT_S, End, Extent, Subscription, Watcher, topic_and_number
 
 TAKEN_MIN, TAKEN_MAX = 1024, 16_384
 FEW = 256
@@ -57,15 +58,21 @@ class KafkaSource(Source):
         self.has_fetched = self.was_cut_off = False  # both about the present consumer
         self.taken = 0  # batches, by any reader
         self.emptied_at: float | None = None  # the turn in which the consumer last had only a few messages
-        self.stops: dict[str, int] = {}  # in a bounded run, the offset at which each partition ends
+        self.stops: dict[str, int] = {}  # the offset at which each partition ends, as far as that is known
+        self.is_bounded = False
+        self.renewals = 0  # of the watcher's clients, when the present consumer was created
+        self.login_error = ""
 
     def reads_from(self) -> dict[str, str | list[str]]:
         servers = str(self.settings.get("bootstrap.servers") or "").lower().replace(",", " ").split()
         pattern = self.wanted.pattern.pattern if self.wanted.pattern is not None else ""
         return {"system": "Kafka", "topic": self.wanted.topics, "pattern": pattern, "server": servers}
 
+    def _describe_start(self) -> str:
+        return start_text(self.wanted.start)
+
     def stop_at_end(self) -> None:
-        self.ends = True
+        self.ends = self.is_bounded = True
 
     def start(self, context: SourceContext) -> None:
         try:
@@ -75,14 +82,19 @@ class KafkaSource(Source):
         self.context = self.messages.context = context
         self.kafka: Any = confluent_kafka
         task = context.task
-        secret_settings = context.settings_in(self.secret)
-        for warning in overruled_settings(secret_settings, self.wanted.start, self.group):
+        for warning in overruled_settings(context.settings_in(self.secret), self.wanted.start, self.group):
             task.report_notice(f"in the secret '{self.secret}', {warning}")
-        self.settings = DEFAULTS | self.settings | secret_settings | FIXED
-        self.settings |= WITHOUT_TRACE if self.ends else {}
-        self.settings["group.id"] = self.group or self.settings.get("group.id", f"{task.topology}-{task.component}")
-        self._new_consumer()
-        self.watcher = Watcher(self.settings, self.wanted, self.begun, self.is_own)
+        self.consumer = self._new_consumer()
+        self.waiter = Waiter(self.consumer, context.wake)
+        self.watcher = Watcher(self.read_settings, self.wanted, self.begun, self.is_own)
+
+    def read_settings(self) -> dict[str, Any]:
+        """The settings of a new client, with the present content of the secret."""
+        task = self.context.task
+        settings = DEFAULTS | self.settings | self.context.settings_in(self.secret) | FIXED
+        settings |= WITHOUT_TRACE if self.is_bounded else {}
+        settings["group.id"] = self.group or settings.get("group.id", f"{task.topology}-{task.component}")
+        return settings
 
     def resume(self, positions: Mapping[str, Any]) -> None:
         self.begun.update([topic_and_number(name)[0] for name in positions])
@@ -105,8 +117,15 @@ class KafkaSource(Source):
         self.check_cluster()
         if watcher.problem:
             raise ConnectionError(watcher.problem)
-        if self.ends and not self.stops:
+        if self.is_bounded and not self.stops:
             self.stops = {name: extent.high for name, extent in watcher.extents.items()}
+        elif not self.ends and watcher.stops is not None:
+            # Until the end has passed, the topics can gain partitions, so they are listed like any others.
+            self.ends = True
+            self.stops = watcher.stops | self.stops
+            for reader in self.readers.values():
+                reader.on_news(reader.name)
+            return list(self.stops)
         return names
 
     def check_cluster(self) -> str:
@@ -115,7 +134,7 @@ class KafkaSource(Source):
         if not cluster or self.clusters == {cluster}:
             return cluster
         if others := self.clusters - {cluster}:
-            servers, name = self.settings["bootstrap.servers"], self.context.task.component
+            servers, name = self.watcher.settings["bootstrap.servers"], self.context.task.component
             problem = f"Kafka at {servers} is the cluster {cluster}, but the offsets belong to {min(others)}"
             raise UsageError(problem, f"Correct the address, or begin at `start` there with --drop-state {name}")
         self.clusters.add(cluster)
@@ -151,9 +170,13 @@ class KafkaSource(Source):
             reader.unassign()
         messages, kind = self.waiter.take(min(max(limit, TAKEN_MIN), TAKEN_MAX)), self.kafka.Message
         self.emptied_at = self.context.now() if len(messages) < FEW else None
+        self.was_cut_off |= self.renewals != self.watcher.renewals
         if self.was_cut_off:  # librdkafka goes on by itself, with whatever answers at that address now
             for reader in self.readers.values():
                 reader.await_look()
+            if self.login_error:
+                self.context.task.report_error(ConnectionError(self.login_error))
+                self.login_error = ""
             return
         self.has_fetched |= bool(messages)
         topics = self.wanted.topics
@@ -166,22 +189,28 @@ class KafkaSource(Source):
                         self.filled[receiver.name] = receiver
 
     def reconnect(self) -> None:
-        """Start with a consumer that knows nothing of a topic or a leader that is no more."""
+        """Start with a consumer that has the present credentials, and knows no topic or leader that is gone."""
+        renewals = self.watcher.renewals
+        consumer = self._new_consumer()  # first, because it fails while a certificate is being replaced
         self.waiter.close()
         self.consumer.close()
+        self.consumer = consumer
+        self.waiter = Waiter(consumer, self.context.wake)
         self.has_fetched = self.was_cut_off = False
-        self._new_consumer()
+        self.renewals = renewals
         for reader in self.readers.values():
             reader.is_assigned = False
             reader.on_news(reader.name)
 
-    def _new_consumer(self) -> None:
-        self.consumer = self.kafka.Consumer(self.settings | {"error_cb": self._hear_error})
-        self.waiter = Waiter(self.consumer, self.context.wake)
+    def _new_consumer(self) -> Any:
+        return self.kafka.Consumer(self.read_settings() | {"error_cb": self._hear_error})
 
     def _hear_error(self, error: Any) -> None:
         # A new consumer also reports that when only the first address of a broker has failed.
         self.was_cut_off |= self.has_fetched and error.code() == self.kafka.KafkaError._ALL_BROKERS_DOWN
+        if error.code() in (self.kafka.KafkaError._AUTHENTICATION, self.kafka.KafkaError._SSL):
+            self.was_cut_off = True
+            self.login_error = f"Kafka: {error.str()}"
         if users_own := self.settings.get("error_cb"):
             users_own(error)
 
@@ -211,7 +240,7 @@ class KafkaReader(Reader):
         source = self.source
         if not self.messages and not self._has_fetched_all() and self.check():
             source.fetch(self, limit)
-        if source.ends:
+        if self.name in source.stops:
             self._stop_at(source.stops[self.name], limit)
         taken, self.messages = self.messages[:limit], self.messages[limit:]
         if not self.messages:
@@ -302,6 +331,8 @@ class KafkaReader(Reader):
         kafka, self.end = self.source.kafka, None
         self.on_news(self.name)
         errors = list(map(kafka.Message.error, messages))
+        if self.source.wanted.end is not None:
+            self._find_stop(self.source.wanted.end, messages)
         if not any(errors):
             self.messages += messages
             return
@@ -317,11 +348,25 @@ class KafkaReader(Reader):
                 self.error = None if self.refusal else ConnectionError(f"{self.name}: {error.str()}")
                 return
 
+    def _find_stop(self, end: End, messages: list[Any]) -> None:
+        """Note the first message from the end on. While the end lies ahead, the watcher cannot know it in time."""
+        stops, end_ms = self.source.stops, end.milliseconds
+        if self.source.ends and not self.source.is_bounded:
+            return
+        for message in messages:
+            if message.error() is None and message.timestamp()[1] >= end_ms:
+                stops[self.name] = min(message.offset(), stops.get(self.name, message.offset()))
+                return
+
     def _stop_at(self, stop: int, limit: int) -> None:
         """Leave out the messages from the offset `stop` on, and end with the read that takes the last one before it."""
         if self.messages and self.messages[-1].offset() + 1 >= stop:
             self.messages, self.end = [each for each in self.messages if each.offset() < stop], stop
-        if (self.end is not None or self.at.offset >= stop) and len(self.messages) <= limit:
+        if self.end is not None and self.end >= stop:  # a later version may continue at the position
+            self.end = max(stop, self.at.offset)
+        # A bounded run does not wait for an open transaction, or for a topic that was deleted.
+        is_at_stop = self.end is not None and (self.end >= stop or self.source.is_bounded)
+        if (is_at_stop or self.at.offset >= stop) and len(self.messages) <= limit:
             self.ended = True
             self.unassign()
         elif self.source.watcher.problem and not self.messages:  # the partitions are not listed again

@@ -21,11 +21,12 @@ from rainband.sources.kafka.messages import METADATA, Messages
 from rainband.sources.kafka.settings import overruled_settings
 from rainband.sources.kafka.source import KafkaSource
 from rainband.sources.kafka.spreading import SpreadSource
-from rainband.sources.kafka.watching import COMMITTED, EARLIEST, LATEST, Subscription
+from rainband.sources.kafka.watching import COMMITTED, EARLIEST, LATEST, End, Subscription
 from rainband.sources.messages import with_metadata
 from rainband.sources.spout import Model, SourceSpout
 
 HISTORY = " history"  # ends the name of the note with the rest of a position, which earlier releases did not store
+SECONDS_MAX = 1e11  # a larger time is probably in milliseconds
 
 
 def written_at(spout: KafkaSpout, values: Sequence[object], stream: str) -> float:
@@ -45,6 +46,9 @@ class KafkaSpout(SourceSpout[Model]):
     "committed" for the offsets of `group`. With `group`, offsets are committed once their rows are safe. `settings` are
     passed to librdkafka. `secret` names a secret that contains additional settings, one `name=value` per line.
 
+    With `end`, a datetime or seconds since 1970, each partition stops before its first message from that time on, and
+    the spout then finishes. A spout with that time as its `start` reads exactly the rest.
+
     With `spread_topics`, the first partitions of different topics go to different tasks, instead of all to the first.
 
     >>> builder = TopologyBuilder("sales")
@@ -63,6 +67,7 @@ class KafkaSpout(SourceSpout[Model]):
     __tombstones = False
     __marks_tombstones = False
     __group = ""
+    __end: End | None = None
     __source_class = KafkaSource
 
     def __init__(
@@ -77,6 +82,7 @@ class KafkaSpout(SourceSpout[Model]):
         tombstones: bool = False,
         event_time: str | EventTime | None = None,
         start: str | float | datetime = EARLIEST,
+        end: float | datetime | None = None,
         group: str = "",
         settings: Mapping[str, object] | None = None,
         secret: str = "",
@@ -90,6 +96,8 @@ class KafkaSpout(SourceSpout[Model]):
         self.servers = servers
         self.settings = dict(settings or {})
         self.start = _checked_start(start, bool(group or "group.id" in self.settings))
+        if end is not None:
+            self.__end = _checked_end(end, self.start)
         self.secret = secret
         self.__metadata, self.__tombstones, self.__group = tuple(metadata), tombstones, group
         if isinstance(format, Lines | Raw) and not (outputs or of or self.outputs):
@@ -119,7 +127,7 @@ class KafkaSpout(SourceSpout[Model]):
         has_method = callable(self.event_time) and getattr(self.event_time, "__func__", None) is not written_at
         messages = Messages(self.__metadata, self.__tombstones, self if has_code or has_method else None)
         messages.marks_tombstones = self.__marks_tombstones
-        subscription = Subscription(*_topics(self.topic), self.start, in_seconds(self.follow_s))
+        subscription = Subscription(*_topics(self.topic), self.start, in_seconds(self.follow_s), self.__end)
         settings = {"bootstrap.servers": self.servers, **self.settings}
         return self.__source_class(subscription, messages, settings, self.secret, self.__group)
 
@@ -167,6 +175,18 @@ def _checked_start(start: str | float | datetime, has_group: bool) -> str | floa
     if start == COMMITTED and not has_group:
         raise UsageError('KafkaSpout: start is "committed", but there is no group', 'Specify it with group="NAME"')
     return start.timestamp() if isinstance(start, datetime) else start
+
+
+def _checked_end(end: object, start: str | float) -> End:
+    if isinstance(end, datetime):
+        if end.tzinfo is None:
+            raise UsageError("KafkaSpout: end is a datetime without a time zone", "Write datetime(..., tzinfo=UTC)")
+        end = end.timestamp()
+    if isinstance(end, bool) or not isinstance(end, int | float) or not 0 < end < SECONDS_MAX:
+        raise UsageError(f"KafkaSpout: end is {end!r:.80}", "Use a datetime, or seconds since 1970")
+    if not isinstance(start, str) and end <= start:
+        raise UsageError("KafkaSpout: end is not after start", "Swap them, or choose a later end")
+    return End(end)
 
 
 def _topics(topic: str | Sequence[str] | re.Pattern[str]) -> tuple[list[str], re.Pattern[str] | None]:

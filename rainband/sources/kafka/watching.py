@@ -6,6 +6,7 @@ import re
 import threading
 from collections import deque
 from collections.abc import Callable, Collection, Iterable
+from datetime import UTC, datetime
 from functools import partial
 from importlib import import_module
 from typing import Any, NamedTuple
@@ -16,6 +17,17 @@ EARLIEST, LATEST, COMMITTED = "earliest", "latest", "committed"
 LOOK_S = 1.0
 TIMEOUT_S = 5.0
 NEW_LEADER_S = 10.0  # Kafka names the leader of a new or moved partition before that broker is ready
+END_GRACE_S = 5.0  # for messages that were stamped before the end, but are still in flight
+
+
+class End(NamedTuple):
+    """The time at which a spout finishes. An older worker fails to load it, but would ignore a number."""
+
+    seconds: float
+
+    @property
+    def milliseconds(self) -> int:
+        return int(self.seconds * 1000)  # rounded like `start`, so that two ranges neither overlap nor leave a gap
 
 
 class Subscription(NamedTuple):
@@ -23,6 +35,7 @@ class Subscription(NamedTuple):
     pattern: re.Pattern[str] | None
     start: str | float
     follow_s: float
+    end: End | None = None
 
     def has(self, topic: str) -> bool:
         if self.pattern is None:
@@ -47,20 +60,31 @@ class Watcher(threading.Thread):
     """Keeps `extents` up to date for the partitions that `is_own` accepts. `looks` counts how often it has done so.
 
     `starts` has the first offset to read where that is not the earliest. `problem` says why it cannot look.
-    `cluster` is the id of the cluster that has answered last, or "" if it tells none.
+    `cluster` is the id of the cluster that has answered last, or "" if it tells none. `stops` has the offset at which
+    each partition ends, once the wanted end has passed.
+
+    After a failed request, it builds new clients from `read_settings()`, and counts that in `renewals`.
     """
 
     def __init__(
-        self, settings: dict[str, Any], wanted: Subscription, begun: Collection[str], is_own: Callable[[str], bool]
+        self,
+        read_settings: Callable[[], dict[str, Any]],
+        wanted: Subscription,
+        begun: Collection[str],
+        is_own: Callable[[str], bool],
     ) -> None:
         super().__init__(name="rainband-kafka", daemon=True)
         self.kafka: Any = import_module("confluent_kafka")
-        self.settings = settings
+        self.read_settings = read_settings
+        self.settings = read_settings()
+        self.client: Any = None
+        self.renewals = 0
         self.wanted = wanted
         self.begun = begun  # topics with stored positions, whose other partitions are newer than those
         self.is_own = is_own
         self.extents: dict[str, Extent] = {}
         self.starts: dict[str, int] | None = None
+        self.stops: dict[str, int] | None = None
         self.cluster = ""
         self.looks = 0
         self.problem = ""
@@ -70,33 +94,54 @@ class Watcher(threading.Thread):
         self._last_error = ""
         self._matching: list[str] = []
         self._unlisted_s = 0.0
+        self._needs_clients = True
+        self._committed: dict[str, int] = {}
 
     def run(self) -> None:
-        callbacks = {"error_cb": self._hear_error, "on_commit": self._hear_commit}
-        self.client = self.kafka.Consumer(self.settings | callbacks)
-        self.admin = import_module("confluent_kafka.admin").AdminClient(self.settings)
         wait_s = failing_s = 0.0
         while not self.stopped.wait(wait_s):
             wait_s = min(LOOK_S, self.wanted.follow_s)
             self._unlisted_s += wait_s
             try:
+                if self._needs_clients or (self.problem and self.read_settings() != self.settings):
+                    self._connect()
                 self._look()
                 self._commit()
                 self.problem = self._last_error = ""
                 failing_s = 0.0
             except Exception as error:
-                self.client.poll(0)
+                if self.client is not None:
+                    self.client.poll(0)
                 failing_s += wait_s
                 cause = error.args[0] if isinstance(error, self.kafka.KafkaException) else None
                 if cause and cause.code() == cause.NOT_LEADER_FOR_PARTITION and failing_s < NEW_LEADER_S:
                     continue
+                self._needs_clients |= cause is not None
                 why = cause.str() if cause else str(error)
                 self.problem = f"Kafka at {self.settings['bootstrap.servers']}: {self._last_error or why}"
-        if not self.problem:
-            self._commit()
-        self.client.close()
+        if self.client is not None:
+            if not self.problem:
+                self._commit()
+            self.client.close()
+
+    def _connect(self) -> None:
+        """librdkafka reads passwords and certificates only when a client is created."""
+        self._last_error = ""
+        settings = self.read_settings()
+        self.admin = import_module("confluent_kafka.admin").AdminClient(settings)
+        old_client = self.client
+        self.client = self.kafka.Consumer(settings | {"error_cb": self._hear_error, "on_commit": self._hear_commit})
+        self.settings = settings
+        self._needs_clients = False
+        if old_client is not None:
+            self.renewals += 1
+            self.commits.extendleft(self._committed.items())
+            # Closing waits for unconfirmed commits, until they time out.
+            threading.Thread(target=old_client.close, name="rainband-kafka-close", daemon=True).start()
 
     def _look(self) -> None:
+        end = self.wanted.end
+        has_passed_end = end is not None and datetime.now(UTC).timestamp() >= end.seconds + END_GRACE_S
         clusters = self._metadata()
         self.cluster = next((each.cluster_id for each in clusters.values() if each.cluster_id), self.cluster)
         metadata = {name: cluster.topics[name] for name, cluster in clusters.items()}
@@ -117,6 +162,9 @@ class Watcher(threading.Thread):
             raise LookupError(f"topic {name!r}: {metadata[name].error.str()}")
         if not topics and self.wanted.pattern is not None:
             raise LookupError(f"no topic matches {self.wanted.pattern.pattern!r}")
+        if end is not None and has_passed_end and self.stops is None and asked == own:
+            offsets = self._offsets(own, end.milliseconds)
+            self.stops = {name: offsets[name] if offsets[name] >= 0 else highs[name] for name in own}
 
     def _metadata(self) -> dict[str, Any]:
         if self.wanted.pattern is not None and (not self._matching or self._unlisted_s >= self.wanted.follow_s):
@@ -157,6 +205,7 @@ class Watcher(threading.Thread):
     def _commit(self) -> None:
         newest = dict([self.commits.popleft() for _ in range(len(self.commits))])
         if newest:
+            self._committed |= newest
             offsets = [self.kafka.TopicPartition(*topic_and_number(name), at) for name, at in newest.items()]
             self.client.commit(offsets=offsets, asynchronous=True)
         self.client.poll(0)

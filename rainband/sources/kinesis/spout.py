@@ -10,6 +10,7 @@ from operator import attrgetter
 from typing import Any, ClassVar
 
 from rainband import EventTime, UsageError
+from rainband.checkpoints.source_changes import start_text
 from rainband.connections.kinesis import THROTTLED, KinesisError, KinesisStream, wall_time
 from rainband.durations import Seconds, in_seconds
 from rainband.formats import Format, Json
@@ -87,6 +88,9 @@ class KinesisSource(MessageSource):
         self.begin = begin
         self.poll_s = poll_s
         self.keep_misplaced = keep_misplaced
+
+    def _describe_start(self) -> str:
+        return start_text(self.begin)
 
     def reads_from(self) -> dict[str, str]:
         stream = self.stream

@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from typing import Any, ClassVar, NamedTuple, Self
 
 from rainband import EventTime, TopologyContext, UsageError
+from rainband.checkpoints.source_changes import CHANGES_ONLY
 from rainband.connections.mongodb import MongoAddress, collection_names
 from rainband.formats.bson_values import python_value, python_values
 from rainband.formats.fields import Decoded
@@ -102,6 +103,10 @@ class MongoSource(MessageSource):
         "timestamp": lambda change: change.time.replace(tzinfo=UTC),
     }
     blocking = True
+    _captures_changes = True
+
+    def _describe_start(self) -> str:
+        return "" if self.snapshot else CHANGES_ONLY
 
     @property
     def reader_key(self) -> Sequence[str]:
@@ -143,6 +148,7 @@ class MongoSource(MessageSource):
     def block_of(self, changes: list[Change]) -> Block:
         block = self.block(changes, changes, lambda each: f"{each.table}, _id {each.document.get('_id')!r:.80}")
         block.raw = lambda index: changes[index].raw()
+        block.is_inconclusive = lambda index: not changes[index].is_whole
         return block
 
     def decode(self, records: Sequence[Any]) -> list[Decoded]:

@@ -24,6 +24,7 @@ from rainband.sql.plan import END, LARGEST_VALUE, SECOND, TIME, WATERMARK, Table
 from rainband.sql.running.batching import BatchTimer, no_later_than, stop_collecting
 from rainband.sql.running.decoding import TableDecoder, size_of
 from rainband.sql.running.key_order import PartitionWatch
+from rainband.sql.running.repeated_hours import LocalTimeWatch
 from rainband.sql.running.streams import BATCH
 from rainband.sql.running.tables import Arrow, with_column
 from rainband.sql.wording import error_in_sql
@@ -154,14 +155,22 @@ class TableReader(Reader):
             raw=raws.__getitem__,
             state=states.__getitem__,
             more_rows=max(0, len(table) - 1),
-            proves_decoding=has_good_rows,
+            proves_decoding=has_good_rows and self._has_good_record(bad),
+            is_inconclusive=lambda at: at < len(bad) and _is_inconclusive(*bad[at][:2]),
         )
+
+    def _has_good_record(self, bad: Sequence[tuple[Block, int, Exception]]) -> bool:
+        """Whether a record was decoded that is more than a deletion."""
+        failed = {(id(block), index) for block, index, _ in bad}
+        places = ((block, index) for block in self.blocks for index in range(len(block)))
+        return any((id(block), index) not in failed and not _is_inconclusive(block, index) for block, index in places)
 
     def _batch(self, rows: Arrow) -> tuple[Arrow, float | None]:
         if not self.table.times:
             return rows, 0.0
         latest = round((datetime.now(UTC).timestamp() + AHEAD_MAX_S) * SECOND)
         rows, self.newest = with_watermarks(rows, self.table, self.newest, latest)
+        self.source.local_times.check(rows)
         if not self.table.ends and (earliest := pc.min(rows[TIME]).as_py() or 0) > latest:
             self.source.report_ahead((earliest - latest) / SECOND + AHEAD_MAX_S)
         return rows, None if self.newest == -END else (self.newest - self.table.delay) / SECOND
@@ -200,12 +209,16 @@ class TableSource(Source):
         said: Mapping[str, str | Sequence[str]] = self.spout.reads_from()
         return said
 
+    def _describe_start(self) -> str:
+        return self.inner._describe_start()
+
     def renamed(self, positions: Mapping[str, Any]) -> Mapping[str, str]:
         return self.inner.renamed({name: position[0] for name, position in positions.items()})
 
     def start(self, context: SourceContext) -> None:
         super().start(context)
         context.task.count_rows()
+        self.local_times = LocalTimeWatch(self.table, context.task.report_notice)
         if context.feed is not None:  # a bolt that loads a static table has none, and makes no batches
             self.timer = BatchTimer(context.feed, [self.table], self.ends)
             if self.timer.is_prompt:
@@ -373,6 +386,10 @@ def _for_single_records(task: TopologyContext) -> TopologyContext:
         task = copy(task)
         task.config = Config.layer(task.config, {name: RECORD_BYTES_MAX})
     return task
+
+
+def _is_inconclusive(block: Block, index: int) -> bool:
+    return block.is_inconclusive is not None and block.is_inconclusive(index)
 
 
 def _watermark(values: Sequence[Any], stream: str) -> Any:

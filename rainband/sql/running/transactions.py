@@ -69,6 +69,7 @@ class TransactionReader(Reader):
     def read(self, limit: int) -> Block | tuple[()]:
         has_more = self._collect()
         self.has_unread = bool(self.changes or self.signals)
+        self.outage_reason = self.inner.outage_reason
         if self.is_paused and not self.feed.is_drained:
             return Block([None], list, str) if has_more else ()  # a skipped record keeps the spout from resting
         if self.signals:
@@ -201,7 +202,9 @@ class TransactionSource(Source):
         origins = [block.origin(index) for block, index, _ in bad] + [stream for stream, _ in good]
         raws = [block.raw and block.raw(index) for block, index, _ in bad] + [None] * len(good)
         more_rows = sum([len(rows) - 1 for _, rows in good])
-        return Block(records, list, origins.__getitem__, raw=raws.__getitem__, more_rows=more_rows)
+        decoded = Block(records, list, origins.__getitem__, raw=raws.__getitem__, more_rows=more_rows)
+        decoded.is_inconclusive = lambda index: index < len(bad)  # a COMMIT must not overtake a batch that is held
+        return decoded
 
     def decode_again(self, raw: Any, state: Any) -> Any:
         return ValueError("this row belongs to a transaction that has finished: correct it in its source")

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from rainband.topology.components import ReliableSpout, overrides
 from rainband.topology.context import TopologyContext
+from rainband.topology.event_times import watching_repeated_hours
 from rainband.watermarks.progress import SpoutProgress
 from rainband.worker.flow.emitters import SpoutEmitter
 from rainband.worker.flow.task_setup import TaskSetup
@@ -40,7 +41,7 @@ class SpoutFactory:
             setup,
             wiring.pending_trees(setup.task),
             wall=wiring.wall,
-            event_time=instance.event_time,
+            event_time=watching_repeated_hours(instance.event_time, context.report_notice),
             # A source that knows of unread rows is not idle, even if it emits nothing right now.
             progress=SpoutProgress(float(instance.idle_s), getattr(instance, "unread", None)),
             ignores_future=not wiring.virtual,  # event times cannot be compared with a virtual clock

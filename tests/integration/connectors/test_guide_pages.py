@@ -31,6 +31,11 @@ def test_kafka(broker, tmp_path):
     follow("kafka", tmp_path, "localhost:9092", broker.servers)
 
 
+def test_backfill(broker, tmp_path):
+    broker.create_topic("sales", 1, {"retention.ms": "-1"})
+    follow("../recipes/backfill", tmp_path, "localhost:9092", broker.servers)
+
+
 def test_postgres_changes(tmp_path):
     with running(LogicalPostgres) as server:
         follow("postgres-changes", tmp_path, "postgresql://localhost/shop", server.url)

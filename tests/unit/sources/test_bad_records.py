@@ -1,0 +1,153 @@
+"""A source whose records stop decoding keeps its position."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from kit.reading import keeping, kept, read
+from rainband import LocalCluster, State, Tumbling, WindowedBolt
+from rainband.sources import Block, IterableSpout, Reader, Source, SourceSpout
+from rainband.sources.probation import BAD_RECORDS_MAX, LOOKED_AT_MAX, PASSED, Probation
+
+SERVER = SimpleNamespace()
+DELETION = {"n": -1, "cents": 0, "amount": 0}
+
+
+class Log(Source):
+    """Like Kafka, it dates each record itself, also a bad one."""
+
+    def partitions(self):
+        return list(SERVER.logs)
+
+    def open(self, partition, position):
+        return LogReader(self, SERVER.logs[partition], position or 0)
+
+
+class LogReader(Reader):
+    def __init__(self, source, log, position):
+        self.decode = source.context.decoder.decode
+        self.log = log
+        self.position = position
+
+    def read(self, limit):
+        records = self.log[self.position : self.position + limit]
+        self.position += len(records)
+        times = [float(record["n"]) for record in records]
+        return Block(records, self.decode, str, times=lambda: times, is_inconclusive=lambda at: records[at] is DELETION)
+
+
+def no_time(values, stream):
+    return None
+
+
+class PerHundred(WindowedBolt):
+    window = Tumbling(100)
+    lateness_s = 0
+    count = State(0)
+
+    def execute(self, tup):
+        self.count += 1
+
+    def execute_window(self, window):
+        SERVER.windows.append(self.count)
+
+
+def job(field="cents", config=None, event_time=None, bolt=None):
+    return keeping(SourceSpout(Log(), outputs=["n", field], event_time=event_time), config=config, bolt=bolt)
+
+
+def records(start, end, field="cents"):
+    return [{"n": n, field: n} for n in range(start, end)]
+
+
+@pytest.fixture
+def cluster():
+    SERVER.logs = {"a": records(0, 5), "b": []}
+    SERVER.windows = []
+    with LocalCluster(virtual_clock=True) as cluster:
+        yield cluster
+
+
+def append(cluster, more, log="a"):
+    SERVER.logs[log] += more
+    cluster.advance(2)
+
+
+def started(cluster, **options):
+    running = cluster.submit(job(**options))
+    cluster.advance(1)
+    return running
+
+
+def test_after_100_bad_records_the_rest_waits_for_a_deploy_also_across_a_kill(cluster):
+    running = started(cluster)
+    append(cluster, records(5, 105, "amount"))
+    assert "holding its position" not in str(running.statistics().health)
+    append(cluster, records(105, 150, "amount"))
+    cluster.kill_worker("rows")
+    cluster.advance(8)
+    now = running.statistics()
+    assert now.dead_letters == 100
+    assert all(text in str(now.health) for text in ("100 records in a row", "no field 'cents'", BAD_RECORDS_MAX))
+    running = cluster.submit(job("amount"), replace=True)
+    running.replay_dead_letters()
+    cluster.advance(3)
+    assert sorted(kept(running)) == [(n, n) for n in range(150)]
+
+
+@pytest.mark.parametrize("log", ["a", "b"])
+def test_a_good_row_in_any_partition_ends_the_wait_each_time(cluster, log):
+    running = started(cluster)
+    for round_number in 1, 2:
+        append(cluster, records(0, 300, "amount"))
+        assert "holding its position" in str(running.statistics().health)
+        append(cluster, records(9, 10), log)
+        now = running.statistics()
+        assert (now.dead_letters, len(kept(running))) == (300 * round_number, 5 + round_number)
+        assert "holding its position" not in str(now.health)
+
+
+def test_deletions_do_not_end_the_wait(cluster):
+    running = started(cluster)
+    append(cluster, [*records(5, 200, "amount"), DELETION])
+    append(cluster, [DELETION])
+    assert (running.statistics().dead_letters, len(kept(running))) == (0, 5)
+
+
+def test_held_records_are_not_late_for_corrected_code(cluster):
+    del SERVER.logs["b"]
+    started(cluster, event_time=no_time, bolt=PerHundred())
+    append(cluster, records(1000, 1400, "amount"))
+    running = cluster.submit(job("amount", event_time=no_time, bolt=PerHundred()), replace=True)
+    append(cluster, records(1400, 1402, "amount"))
+    assert SERVER.windows == [5, 100, 100, 100, 100]
+    assert running.statistics().dead_letters == 0
+
+
+@pytest.mark.slow
+def test_a_long_run_of_garbage_waits_until_the_setting_is_none(cluster):
+    running = started(cluster)
+    append(cluster, records(0, LOOKED_AT_MAX + 2000, "amount") + records(5, 6))
+    assert (running.statistics().dead_letters, len(kept(running))) == (0, 5)
+    running = cluster.submit(job(config={BAD_RECORDS_MAX: None}), replace=True)
+    cluster.advance(3)
+    assert len(kept(running)) == 6
+
+
+def test_the_setting_chooses_the_number(cluster):
+    running = started(cluster, config={BAD_RECORDS_MAX: 3})
+    append(cluster, records(5, 8, "amount"))
+    append(cluster, records(8, 9, "amount"))
+    assert running.statistics().dead_letters == 3
+    assert "3 records in a row" in str(running.statistics().health)
+
+
+def test_a_bounded_input_with_a_bad_tail_finishes():
+    rows, letters = read(IterableSpout([[1, 2]] + [[n] for n in range(1500)], outputs=["a", "b"]))
+    assert (rows, len(letters)) == ([(1, 2)], 1500)
+
+
+def test_counts_of_earlier_releases_keep_their_meaning():
+    assert PASSED == 11
+    assert not Probation(100, count=11).note_bad(100, ends=False)
+    assert Probation(100, count=10).note_bad(1, ends=False)

@@ -1,0 +1,75 @@
+"""What a deploy reports about options that do not apply to what a spout has already read."""
+
+from datetime import UTC, datetime
+
+import pytest
+
+from kit.reading import keeping
+from rainband import UsageError
+from rainband.cli.deploy_checks import report_source_changes
+from rainband.cli.submit import report_guarantee
+from rainband.client.previews import without_predecessor
+from rainband.sources import KafkaSpout, KinesisSpout, PostgresChanges, RedisStreamSpout
+
+MARCH = datetime(2026, 3, 1, tzinfo=UTC)
+
+
+def kafka(**options):
+    return keeping(KafkaSpout("orders", servers="127.0.0.1:9", outputs=["n"], **options))
+
+
+def users(*outputs, **options):
+    return keeping(PostgresChanges("users", url="postgresql://127.0.0.1:9/shop", outputs=outputs, **options))
+
+
+def warnings(old, new, dropped=()):
+    lines = []
+    report_source_changes(old.plan, new.plan, dropped, {}, lines.append)
+    return lines
+
+
+def test_a_changed_start_is_reported_unless_the_position_is_dropped():
+    (warning,) = warnings(kafka(), kafka(start=MARCH))
+    assert "start=2026-03-01T00:00:00+00:00 is ignored" in warning
+    assert "--drop-state rows" in warning
+    assert warnings(kafka(start=MARCH), kafka(start=MARCH.timestamp())) == []
+    assert warnings(kafka(), kafka(start=MARCH), ["rows"]) == warnings(kafka(), kafka(start=MARCH), ["*"]) == []
+
+
+def test_a_new_field_of_a_mirror_is_reported_unless_the_position_is_dropped():
+    (warning,) = warnings(users("id"), users("id", "tariff"))
+    assert "new field tariff" in warning
+    assert "--drop-state rows" in warning
+    assert warnings(users("id", "tariff"), users("id")) == warnings(users("id"), users("id", "tariff"), ["rows"]) == []
+
+
+@pytest.mark.parametrize(
+    ("make", "where"),
+    [
+        (kafka, "from the beginning"),
+        (lambda: kafka(start="latest"), "from the end"),
+        (lambda: kafka(start="committed", group="shop"), "from the offsets of its consumer group"),
+        (lambda: kafka(start=MARCH), "from 2026-03-01T00:00:00+00:00"),
+        (lambda: keeping(RedisStreamSpout("in", secret="s", outputs=["n"], start=MARCH)), "from 2026-03-01T00:00:00+"),
+        (lambda: keeping(KinesisSpout("in", outputs=["n"], start="latest")), "from the end"),
+        (lambda: users("id", snapshot=False), "from the next change"),
+    ],
+)
+def test_a_spout_without_a_position_is_reported_with_its_real_start(make, where):
+    topology = make()
+    assert where in report_guarantee(topology, (), lambda line: None)["starts"]["rows"]
+    assert where in without_predecessor(topology.plan.components["rows"]).why
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ({"end": datetime(2026, 3, 1)}, "without a time zone"),
+        ({"end": "latest"}, "Use a datetime"),
+        ({"end": MARCH.timestamp() * 1000}, "seconds since 1970"),
+        ({"start": MARCH, "end": MARCH}, "not after start"),
+    ],
+)
+def test_an_invalid_end_is_rejected(options, message):
+    with pytest.raises(UsageError, match=message):
+        kafka(**options)
