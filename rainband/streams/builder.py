@@ -350,6 +350,7 @@ class StreamBuilder(TopologyBuilder):
                 builder.warn(warning)
         for made in bolts:
             parallelism = self._parallelism if made.parallelism is None else made.parallelism
+            builder._step_site = made.site
             inputs = builder.set_bolt(
                 made.name, made.bolt, parallelism, config=made.config, rate=made.rate, cost=made.cost,
                 ordered=made.ordered, **made.reserved,

@@ -148,6 +148,7 @@ class TopologyBuilder:
     """
 
     _warnings_given: tuple[str, ...] = ()
+    _step_site = ""  # where the user wrote the stream step whose bolt is being added
     _script = ""
     _outline: Outline | None = None
     _earlier_forms: tuple[EarlierForm, ...] = ()
@@ -341,7 +342,7 @@ class TopologyBuilder:
             problems += wrong + ([problem] if problem else [])
         hints = advice.of_storm_names(component, kind == "spout") if isinstance(component, wanted) else []
         if problems or taken is None:
-            site = _site()
+            site = self._step_site or _site()
             problems += hints
             raise InvalidTopology([f"{kind} {component_id!r:.80}: {problem} ({site})" for problem in problems])
         for hint in hints:

@@ -12,13 +12,14 @@ from __future__ import annotations
 import contextlib
 import copy
 import dataclasses
+import dis
 import functools
 import hashlib
 import io
 import pickle
 import sys
 from collections.abc import Iterator, Mapping
-from types import FunctionType, ModuleType
+from types import CodeType, FunctionType, ModuleType
 from typing import Any, NewType
 
 import cloudpickle  # type: ignore[import-untyped]
@@ -153,10 +154,47 @@ def _check_unpickles(component: object) -> None:
 
 
 def _cannot_pickle(component: object, error: Exception) -> str:
+    for name, value in _globals_copied_with(component):
+        try:
+            _dumps(value)
+        except Exception as own_error:
+            return (
+                f"it uses the global '{name}' ({_kind(value)}), which cannot be pickled ({_reason(own_error)}): create "
+                "it in open or prepare, which an object with __call__ can also have, or import it from a module"
+            )
     path, culprit, reason = _culprit(component, "", _reason(error), [TRIES_MAX])
     if not path:
         return f"it cannot be pickled ({reason}), but it must be sent to other processes"
     return f"its attribute '{path}' ({_kind(culprit)}) cannot be pickled ({reason}): create it in open or prepare"
+
+
+def _globals_copied_with(component: object) -> Iterator[tuple[str, object]]:
+    """The global values of the functions that are pickled by value, such as those of a script. Innermost first."""
+    with io.BytesIO() as file, contextlib.suppress(Exception):
+        pickler = _FunctionFinder(file, PROTOCOL)
+        pickler.modules, pickler.imported, pickler.functions = set(), set(), []
+        pickler.dump(component)
+    for function in reversed(pickler.functions):
+        codes = [function.__code__]
+        for code in codes:  # which grows
+            codes += [inner for inner in code.co_consts if isinstance(inner, CodeType)]
+        instructions = [instruction for code in codes for instruction in dis.get_instructions(code)]
+        names = [instruction.argval for instruction in instructions if instruction.opname == "LOAD_GLOBAL"]
+        for name in dict.fromkeys(names):
+            if not isinstance(value := function.__globals__.get(name), type | FunctionType):
+                yield name, value
+
+
+class _FunctionFinder(_Pickler):
+    """Records the functions that it pickles by value."""
+
+    functions: list[FunctionType]
+
+    def reducer_override(self, value: object) -> Any:
+        reduced = super().reducer_override(value)
+        if isinstance(value, FunctionType) and reduced is not NotImplemented:
+            self.functions.append(value)
+        return reduced
 
 
 def _culprit(value: object, path: str, reason: str, tries: list[int]) -> tuple[str, object, str]:

@@ -247,3 +247,12 @@ def test_a_real_timer_is_compared_with_real_time(delay_s, warnings):
 
     bolt = having(StatefulBolt, execute=execute, on_real_timer=lambda self, at, name: None)()
     assert len(notices(bolt)) == warnings
+
+
+@pytest.mark.parametrize(("limit", "count"), [(8, 1), (1, 0)])
+def test_max_in_flight_on_a_blocking_bolt(limit, count):
+    builder = TopologyBuilder("job")
+    builder.set_spout("rows", IterableSpout([1], outputs=["at"]))
+    builder.set_bolt("ask", having(Counts, blocking=True, max_in_flight=limit)()).global_grouping("rows")
+    warnings = [warning for warning in builder.create_topology().warnings if "max_in_flight has no effect" in warning]
+    assert ["Raise parallelism" in warning for warning in warnings] == [True] * count

@@ -9,6 +9,7 @@ from types import ModuleType
 import msgspec
 import pytest
 
+from rainband import InvalidTopology
 from rainband.messaging.values import decode_rows, encode_rows
 from rainband.models import model_fields
 from rainband.topology.snapshot import take_snapshot
@@ -140,3 +141,31 @@ def test_a_dataclass_of_the_script_keeps_its_defaults(monkeypatch):
     assert order is not script.Order
     assert [field.default and field.default(None) for field in model_fields(order)] == [None, 0, []]
     assert msgspec.json.decode(b'{"item":"tea"}', type=order) == order("tea", 0, [])
+
+
+GLOBAL_CLIENT = """
+import threading
+from rainband import Bolt
+from rainband.streams import StreamBuilder
+
+llm_client = threading.Lock()
+
+def ask(text):
+    return [llm_client for _ in text]
+
+class Asks(Bolt):
+    def execute(self, tup):
+        ask(tup[0])
+
+builder = StreamBuilder("answers")
+builder.source(["rain"]).map(lambda text: ask(text)).print()
+"""
+
+
+def test_a_global_that_cannot_be_pickled_is_named(monkeypatch):
+    script = ModuleType("__main__")
+    monkeypatch.setitem(sys.modules, "__main__", script)
+    exec(compile(GLOBAL_CLIENT, "job.py", "exec"), vars(script))
+    assert "it uses the global 'llm_client' (_thread.lock)" in take_snapshot(script.Asks())[1]
+    with pytest.raises(InvalidTopology, match=r"the global 'llm_client' .*\(job\.py:16\)"):
+        script.builder.create_topology()
