@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from benchmarks import browsing, control, large_cluster, latency, memory, startup, state, throughput
+from benchmarks import async_state, browsing, control, large_cluster, latency, memory, startup, state, throughput
 from benchmarks.harness import Cluster, Wish
 from benchmarks.results import Result
 
@@ -28,6 +28,7 @@ BENCHMARKS: dict[str, Benchmark] = {
     "word-count-combined": Benchmark(state.combined),
     "hot-key": Benchmark(state.hot_key, workers=2, seconds=4.0),
     "state": Benchmark(state.state, seconds=5.0),
+    "async-state": Benchmark(async_state.async_state, seconds=8.0),
     "checkpoints": Benchmark(state.checkpoints, seconds=10.0),
     "windows": Benchmark(state.windows),
     "window-count": Benchmark(state.window_count),

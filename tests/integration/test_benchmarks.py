@@ -64,6 +64,11 @@ def test_without_acking() -> None:
     assert found["latency_ms"] is None
 
 
+@long
+def test_async_state() -> None:
+    assert min(run("async-state")["times"].values()) > 0
+
+
 def test_window_count() -> None:
     found = run("window-count")
     assert found["tuples_per_s"] > 0
