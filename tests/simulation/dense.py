@@ -59,12 +59,12 @@ class DenseCluster:
     `directory`, the state is on disk there, and a worker that dies may lose its database. With `waits`,
     the topology is that of waiting.py, and all workers restart some time after one has halted. With `paced`, they
     are granted the fastest pace whatever they offer, and now and then none. With `early`, the sink delivers at
-    least once. With `lists`, the topology is that of long_lists.py.
+    least once. With `lists`, the topology is that of long_lists.py. With `awaits`, the bolt with state is async.
     """
 
     def __init__(
         self, seed: int, directory: Path | None = None, waits: bool = False, paced: bool = False, early: bool = False,
-        lists: bool = False,
+        lists: bool = False, awaits: bool = False,
     ) -> None:  # fmt: skip
         self.directory = directory
         self.paced = paced
@@ -73,6 +73,7 @@ class DenseCluster:
         options = Options(
             seed, roots=ROWS, rate=rng.choice((0.7, 2.0, 7.0)), workers=len(self.slots), stateful=True,
             credit=rng.choice((1, 2, 8, 4096)), pending=rng.choice((1, 4, 1000)), wait_ms=5.0, paced=paced,
+            awaits=awaits,
         )  # fmt: skip
         self.rough = seed % 2 == 0
         self.kills = rng.choice((0.0, 0.002, 0.01))

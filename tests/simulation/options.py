@@ -36,7 +36,7 @@ class Options:
     `stateful`: the topologies keep state, and are judged by other laws. `times`: so much longer than the seed says.
     `crowded`: workers treat a few tuples as they treat thousands, so frames wait for later passes, and spouts for room.
     `on_disk`: only a few rows of that state fit into memory. `paced`: they leave the checkpoint interval to rainband.
-    `at_least_once`: their sinks do not wait for checkpoints.
+    `at_least_once`: their sinks do not wait for checkpoints. `awaits`: their bolts with state are async.
     `sleeps`: workers without tuples stop their routine timers, as they do in real time.
     """
 
@@ -75,6 +75,7 @@ class Options:
     on_disk: bool = False
     paced: bool = False
     at_least_once: bool = False
+    awaits: bool = False
     sleeps: bool = False
     times: int = 1
     crowded: bool = False

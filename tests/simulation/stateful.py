@@ -136,6 +136,13 @@ class Keep(Seen, StatefulBolt):
         self.stumble(tup, 13)
 
 
+class AsyncKeep(Keep):
+    async def execute(self, tup: Tuple) -> None:
+        await asyncio.sleep(0.02 * (tup["row"] % 7))
+        super().execute(tup)
+        await asyncio.sleep(0.02 * (tup["row"] % 3))
+
+
 class Store(Sink):
     oracle: StateOracle
 
@@ -197,7 +204,7 @@ class StatefulLoad(Load):
         return builder.create_topology()
 
     def keeper(self) -> Keep:
-        return Keep()
+        return AsyncKeep() if self.options.awaits else Keep()
 
     def sink(self) -> Store:
         return Store()

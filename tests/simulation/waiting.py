@@ -10,6 +10,8 @@ The row for which the topology fails is not kept in that call, so C1 finds any m
 
 from __future__ import annotations
 
+import asyncio
+
 from rainband import State, StatefulBolt
 from simulation.stateful import Keep, StatefulLoad, StateOracle
 
@@ -50,6 +52,16 @@ class KeepAndAnnounce(Keep):
         self.release_watermark(name)
 
 
+class AsyncKeepAndAnnounce(KeepAndAnnounce):
+    async def execute(self, tup):
+        await asyncio.sleep(0.02 * (tup["row"] % 7))
+        super().execute(tup)
+
+    async def on_real_timer(self, at, name):
+        await asyncio.sleep(0.1)
+        self.announce(name)
+
+
 class Watch(StatefulBolt):
     holds_watermark = True
     count = State(0)
@@ -63,6 +75,8 @@ class Watch(StatefulBolt):
 
 class WaitingLoad(StatefulLoad):
     def keeper(self):
+        if self.options.awaits:
+            return AsyncKeepAndAnnounce()
         keep = KeepAndAnnounce()
         keep.blocking = self.rng.random() < 0.5
         return keep
