@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import math
+import re
 import threading
 import time
 from contextlib import suppress
@@ -29,6 +30,17 @@ class Bucket:
 
 def embedding_of(text: str, dimensions: int) -> list[float]:
     return [float(text.count(chr(ord("a") + place))) for place in range(dimensions)]
+
+
+def support(asked: dict[str, Any]) -> dict[str, Any]:
+    """The next message of a support chat. It calls the first tool if the user names an order."""
+    last = asked["messages"][-1]
+    if last["role"] == "tool":
+        return {"content": f"Your order is {last['content']}."}
+    if order := re.search(r"order (\d+)", last["content"]):
+        function = {"name": asked["tools"][0]["function"]["name"], "arguments": json.dumps({"order": order[1]})}
+        return {"content": None, "tool_calls": [{"id": "call-1", "type": "function", "function": function}]}
+    return {"content": "How can I help?" if len(asked["messages"]) == 1 else "Is there anything else?"}
 
 
 class Models(ThreadingHTTPServer):
@@ -76,6 +88,8 @@ class Handler(BaseHTTPRequestHandler):
             elif "input" in asked:
                 vectors = [embedding_of(text, asked["dimensions"]) for text in texts]
                 self.answer(200, {"data": [{"index": at, "embedding": one} for at, one in enumerate(vectors)]})
+            elif "tools" in asked:
+                self.answer(200, {"choices": [{"index": 0, "message": {"role": "assistant", **support(asked)}}]})
             else:
                 time.sleep(self.server.delay_s)
                 label = "complaint" if "broken" in texts[0] else "other"

@@ -16,6 +16,7 @@ from servers.postgres import LogicalPostgres
 
 from kit.install import PGVECTOR
 from kit.needs import missing, started
+from kit.pages import DOCS, Reader
 from rainband import LocalCluster, run_bolt
 from rainband.packaging.bundle import load_topology
 from rainband.sinks import SqlSink
@@ -60,6 +61,14 @@ def test_messages_are_labelled_at_the_limit_and_a_second_run_is_free(models, tmp
         with closing(sqlite3.connect("labels.db")) as database:
             assert dict(database.execute("SELECT message, label = 'complaint' FROM labels")) == labels
     assert sorted(texts[0] for _, texts in models.answered) == sorted(labels)
+
+
+def test_the_recipe_keeps_a_conversation(tmp_path):
+    with closing(Models(requests_per_s=10, tokens_per_s=1000)) as models:
+        reader = Reader(tmp_path)
+        reader.environment |= {"OPENAI_BASE_URL": models.url, "OPENAI_API_KEY": "dummy"}
+        reader.follow((DOCS / "recipes" / "conversation.md").read_text())
+        assert models.answered[-1][1] == ["Ask whether there is anything else."]
 
 
 def test_embeddings_follow_their_documents(models, url):
