@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import re
 import warnings
+from contextlib import closing
 from dataclasses import dataclass, field
 from decimal import Decimal
 from typing import Any
@@ -11,9 +13,12 @@ import sqlalchemy
 from sqlalchemy import types
 from sqlalchemy.dialects import postgresql
 
+from rainband.connections.addresses import Server
 from rainband.connections.databases import engine_of
+from rainband.connections.mysql import MySqlAddress
 from rainband.editor.records import SAMPLE_ROWS
 from rainband.errors import UsageError
+from rainband.sources.mysql.catalog import ColumnType, describe
 from rainband.sources.sql import check_file
 from rainband.sql.connectors import gives_changes
 from rainband.sql.plan import Table
@@ -28,6 +33,12 @@ SQL_TYPES: dict[type, str] = {
     types.Float: "DOUBLE", types.Date: "DATE", types.Uuid: "UUID", types.JSON: "JSON", types.LargeBinary: "BLOB",
     types.String: "VARCHAR",
 }  # fmt: skip
+MYSQL_TYPES = {
+    **dict.fromkeys(("tinyint", "smallint", "mediumint", "int", "year"), "INTEGER"), "bigint": "BIGINT",
+    "bit": "UBIGINT", "float": "DOUBLE", "double": "DOUBLE", "date": "DATE", "datetime": "TIMESTAMP",
+    "timestamp": TIMESTAMPTZ, "time": "INTERVAL", "set": "VARCHAR[]", "json": "JSON", "vector": "FLOAT[]",
+    "uuid": "UUID", "inet4": "VARCHAR", "inet6": "VARCHAR",
+}  # fmt: skip
 
 
 @dataclass
@@ -41,6 +52,8 @@ class Described:
 
 def described(table: Table, url: str) -> Described:
     """Changes nothing there. Raises UsageError, or the error of the database."""
+    if table.connector == "mysql-changes":
+        return _mysql_table(table, url)
     engine = engine_of(table.name, url, makes_folder=False)
     try:
         check_file(engine.url)
@@ -88,6 +101,25 @@ def _table(connection: Any, table: Table) -> Described:
     rows = [dict(row) for row in _first_rows(connection, source, *untyped).mappings()] if untyped else []
     decimals = _decimals_in(rows)
     return Described(rows, {name: kind or decimals.get(name, "") for name, kind in declared.items()}, list(key))
+
+
+def _mysql_table(table: Table, url: str) -> Described:
+    """Connects as the spout does, and gives the types of the values that it emits."""
+    address = MySqlAddress(table.name, url, "", table.options.get("tls"))
+    name = str(table.options.get("table", table.name))
+    with closing(address.connect(Server(address, url))) as connection:
+        mysql_table = describe(connection, name)
+    if mysql_table is None:
+        raise UsageError(f"the database has no table {name}", "Create it, or correct its name")
+    return Described([], {column: _mysql_type(kind) for column, kind in mysql_table.columns.items()}, mysql_table.key)
+
+
+def _mysql_type(column: ColumnType) -> str:
+    if column.kind == "decimal":
+        return _decimal(*map(int, re.findall(r"\d+", column.text)[:2])) or "VARCHAR"
+    if column.kind in ("int", "bigint") and "unsigned" in column.text:
+        return "BIGINT" if column.kind == "int" else "UBIGINT"
+    return MYSQL_TYPES.get(column.kind, "BLOB" if column.charset == "binary" else "VARCHAR")
 
 
 def _decimals_in(rows: list[dict[str, Any]]) -> dict[str, str]:

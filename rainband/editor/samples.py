@@ -17,7 +17,7 @@ from rainband.connectors.registry import connector_named
 from rainband.editor.records import SAMPLE_ROWS, RowSetAside
 from rainband.errors import RainbandError, UsageError, describe_error
 from rainband.sources import Block, IterableSpout
-from rainband.sql.connectors import gives_changes, is_debezium, spout_of
+from rainband.sql.connectors import gives_changes, is_debezium, reads_log, spout_of
 from rainband.sql.database import Function
 from rainband.sql.plan import END, SECOND, Table
 from rainband.sql.planning.guessing import Guesser
@@ -103,8 +103,8 @@ def _timed(rows: Arrow, table: Table) -> Arrow:
 
 
 def _is_sql(table: Table) -> bool:
-    """Whether SQLAlchemy can read it."""
-    return connector_named(table.connector).is_database or table.connector in ("sql", "postgres-changes")
+    """Whether it is in an SQL database."""
+    return connector_named(table.connector).is_database or table.connector == "sql" or reads_log(table)
 
 
 def _bounded(table: Table, functions: Sequence[Function], rows_max: int = SAMPLE_ROWS) -> TableSpout:

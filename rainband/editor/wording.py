@@ -11,7 +11,7 @@ from rainband.sources.generated import EXAMPLES, RATE
 GROUPS = {
     "Try it out": ("generated", "print"),
     "Files": ("file", "iceberg", "delta"),
-    "Databases": ("postgres-changes", "postgres", "sqlite", "sql", "mongodb", "redis"),
+    "Databases": ("postgres-changes", "mysql-changes", "postgres", "sqlite", "sql", "mongodb", "redis"),
     "Search": ("opensearch", "elasticsearch"),
     "Topics and queues": ("kafka", "kinesis", "rabbitmq", "mqtt"),
     "Network": ("webhook", "http", "sse", "websocket", "socket"),
@@ -100,6 +100,11 @@ OF_CONNECTORS = {
     "postgres": OF_DATABASES,
     "sqlite": OF_DATABASES,
     "sql": {**OF_DATABASES, "poll_s": Option("Poll every (seconds)", "For a query with an increasing column.")},
+    "mysql-changes": {
+        "snapshot": Option("Start with a snapshot of the table", "Otherwise only later changes are read."),
+        "metadata": Option("Metadata", "Any of `table`, `before`, `gtid` and `timestamp`. Add each as a column too."),
+        "op_field": Option("Operation column", "Choose another name if the table has its own `op`."),
+    },
     "postgres-changes": {
         "snapshot": Option("Start with a snapshot of the table", "Otherwise only later changes are read."),
         "metadata": Option("Metadata", "Any of `table`, `before`, `lsn` and `timestamp`. Add each as a column too."),

@@ -94,6 +94,8 @@ class Block:
     state: Callable[[int], object] | None = None
     layout: Format | None = None
     columns: Sequence[str] = ()
+    has_json_text: bool = False
+    """Set it if the values of JSON columns are always JSON text, so that SQL also parses scalars such as `5`."""
     more_rows: int = 0
     proves_decoding: bool = True
     is_inconclusive: Callable[[int], bool] | None = None

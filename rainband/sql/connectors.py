@@ -94,6 +94,11 @@ def gives_changes(table: Table) -> bool:
     return bool(table.connector) and connector_named(table.connector).gives_changes
 
 
+def reads_log(table: Table) -> bool:
+    """Whether its source is a `CaptureSource`, which reads whole transactions from a database's log."""
+    return table.connector in ("postgres-changes", "mysql-changes")
+
+
 def sink_of(table: Table, columns: Columns, *, is_endless: bool = False) -> Sink:
     """Raises UsageError."""
     connector = connector_named(table.connector)

@@ -38,10 +38,18 @@ class Relation:
 
 
 class Transaction:
+    """`lsn` tells it from its neighbors. Only MySQL has a `start_time`, and a `gtid`: a prefix and a number."""
+
     def __init__(self, lsn: int, time: float, xid: int = 0) -> None:
         self.lsn = lsn
         self.time = time
         self.xid = xid
+        self.gtid = ("", 0)
+        self.start_time = 0
+
+    @property
+    def gtid_text(self) -> str | None:
+        return f"{self.gtid[0]}{self.gtid[1]}" if self.gtid[0] else None
 
 
 class Change:

@@ -9,14 +9,15 @@ from sqlglot import exp
 from rainband import UsageError
 from rainband.connectors.registry import connector_named
 from rainband.sinks import SqlSink
-from rainband.sql.connectors import own_option
+from rainband.sql.connectors import own_option, reads_log
 from rainband.sql.plan import Table
 from rainband.sql.planning.volatility import RANDOM_FUNCTIONS, is_now
 from rainband.sql.syntax import Node, QueryRefused, at, function_name, label
 
 LEVELS = ("eventual", "transaction")
 ADDRESS = ("url", "secret", "path")
-SHARED = ("slot", "publication", "exact_values")
+SHARED = ("slot", "publication", "exact_values", "tls")
+LOGS = "'postgres-changes' or 'mysql-changes'"
 WITHOUT = "or remove SET consistency"
 
 
@@ -30,7 +31,7 @@ def check_consistency(statements: Sequence[Node], sources: Sequence[Table], sink
     if len(tables) < len(sinks):
         raise _refused(None, "a SELECT shows its rows one by one", f"INSERT them into a database, {WITHOUT}")
     if not sources:
-        raise _refused(None, "the script reads no database", f"Read a table with 'postgres-changes', {WITHOUT}")
+        raise _refused(None, "the script reads no database", f"Read a table with {LOGS}, {WITHOUT}")
     creates = [one.this.find(exp.Table) for one in statements if isinstance(one, exp.Create) and one.kind == "TABLE"]
     places = {node.name.lower(): node for node in creates}
     for table in [*sources, *tables]:
@@ -51,9 +52,9 @@ def _differs(table: Table, other: Table, options: Sequence[str]) -> str:
 
 
 def _fault_of_source(table: Table, earlier: Sequence[Table]) -> UsageError | None:
-    if table.connector != "postgres-changes":
+    if not reads_log(table):
         how = "is looked up as it is at that moment" if table.is_looked_up else "is not read from the database's log"
-        return UsageError(how, f"Read it from the same database with 'postgres-changes', {WITHOUT}")
+        return UsageError(how, f"Read it from the same database with {LOGS}, {WITHOUT}")
     if not table.key:
         return UsageError("has no PRIMARY KEY, so its updates would count as additional rows", "Declare its key")
     if table.times:
@@ -63,13 +64,13 @@ def _fault_of_source(table: Table, earlier: Sequence[Table]) -> UsageError | Non
     if "metadata" in table.options:
         return UsageError("has metadata, which is not part of the database", f"Remove it, {WITHOUT}")
     for other in earlier:
-        if _differs(table, other, ADDRESS):
+        if table.connector != other.connector or _differs(table, other, ADDRESS):
             fix = f"Transactions of two databases have no common order. Give both the same url or secret, {WITHOUT}"
             return UsageError(f"is in a different database than {other.name}", fix)
         if name := _differs(table, other, SHARED):
-            return UsageError(
-                f"has a different {name} than {other.name}, but both share one slot", "Use the same value for both"
-            )
+            shared = "connection" if name == "tls" else "slot"
+            problem = f"has a different {name} than {other.name}, but both share one {shared}"
+            return UsageError(problem, "Use the same value for both")
         if _names_in_database(table) & _names_in_database(other):
             return UsageError(f"is the same table as {other.name}", "Declare it once, and make a VIEW of it")
     return None

@@ -72,7 +72,8 @@ class TableDecoder:
 
     def decode(self, blocks: Sequence[Block]) -> tuple[Arrow, list[tuple[Block, int, Exception]]]:
         """The good rows, and for each bad record its block, its index there, and its error."""
-        table, rows, form = self._at_once(blocks), [], "text" if blocks[0].columns else self.json_form
+        table, rows = self._at_once(blocks), []
+        form = "text" if blocks[0].columns or blocks[0].has_json_text else self.json_form
         if table is None:
             self._look_for_new_fields(blocks)
             rows = [row for block in blocks for row in (self.changes.rows(block) if self.changes else block.decode())]

@@ -16,7 +16,7 @@ from msgspec import UNSET
 from rainband.formats import Decoder, Fields, Json
 from rainband.formats.fields import plain_name
 from rainband.sources import Block
-from rainband.sql.connectors import gives_changes, is_debezium, model_of
+from rainband.sql.connectors import gives_changes, is_debezium, model_of, reads_log
 from rainband.sql.plan import MAY_HIDE_KEY, TRUNCATE, Table, unchanged_bits
 from rainband.sql.running.debezium_values import decode_value
 from rainband.sql.running.key_order import KeyOwners
@@ -56,7 +56,7 @@ class Changes:
             needed |= inputs if name in needed else set()
         self.key_columns = [name for name in table.stored if name in needed]  # also those that a key is computed from
         self.dropped: set[str] = set()
-        self.owners = KeyOwners() if table.connector == "postgres-changes" else None
+        self.owners = KeyOwners() if reads_log(table) else None
 
     def rows(self, block: Block) -> list[Any]:
         """For each record its row, a list of rows, its error, or None."""

@@ -19,7 +19,7 @@ SEVERAL_PARTITIONS = (
 
 
 class KeyOwners:
-    """Which row of PostgreSQL has each declared key, where that is not the database's key.
+    """Which row of a database has each declared key, where that is not the database's key.
 
     A statement that swaps two values changes one row after the other. The first takes the key of the second, which
     then deletes its old key. That deletion must not remove the first row.

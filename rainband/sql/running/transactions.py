@@ -216,7 +216,8 @@ def _without_fetching(table: Table) -> Any:
     One that is fetched from the database may be newer than its transaction, and delays the next COMMIT.
     """
     source = table.spout.make_source()
-    source.fetch_unchanged = bool(table.computed) or len(table.columns) > KEPT_BITS
+    if table.connector == "postgres-changes":
+        source.fetch_unchanged = bool(table.computed) or len(table.columns) > KEPT_BITS
     return source
 
 

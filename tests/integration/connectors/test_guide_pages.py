@@ -8,12 +8,14 @@ from servers.brokers import Mosquitto, RabbitMq, Redis
 from servers.cassandra import Cassandra
 from servers.hdfs import MiniHdfs
 from servers.mongodb import MongoDb
+from servers.mysql import BinlogMariaDb
 from servers.postgres import LogicalPostgres
 
-from kit.connectors import serving
+from kit.connectors import serving, until
 from kit.pages import GUIDE, needs_a_server
-from kit.search import MockSearch
+from kit.search import InSearch, MockSearch
 from kit.server_pages import follow, statement_of
+from rainband import LocalCluster
 
 TESTED_WITH_THE_STORES = {"clickhouse"}
 
@@ -39,6 +41,20 @@ def test_backfill(broker, tmp_path):
 def test_postgres_changes(tmp_path):
     with running(LogicalPostgres) as server:
         follow("postgres-changes", tmp_path, "postgresql://localhost/shop", server.url)
+
+
+def test_mysql_changes():
+    """The page only shows how to submit its program, so this runs it."""
+    with running(BinlogMariaDb) as database, running(MockSearch) as search, LocalCluster() as cluster:
+        database.run("CREATE TABLE products (id INT PRIMARY KEY) SELECT 1 AS id, 'tea' AS name")
+        program = statement_of("mysql-changes", "python").replace("http://localhost:9200", search.url)
+        exec(program.replace("mysql://reader@localhost/shop", database.url), names := {})
+        job = cluster.submit(names["topology"])
+        index = InSearch(search)
+        index.index = "products"
+        until(lambda: index.documents() == {"1": {"id": 1, "name": "tea"}}, job.errors)
+        database.run("TRUNCATE products", "INSERT INTO products VALUES (2, 'jam')")
+        until(lambda: index.documents() == {"2": {"id": 2, "name": "jam"}}, job.errors)
 
 
 def test_redis(tmp_path):

@@ -1,0 +1,168 @@
+"""Describes the tables as they are now, and refuses those that cannot be followed."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Mapping
+from typing import NamedTuple
+
+from rainband import UsageError
+from rainband.connections.mysql import Connection, quoted
+from rainband.sources.capture.changes import Change
+from rainband.sources.capture.source import CaptureSource
+from rainband.sources.mysql.binlog import WantedTables
+from rainband.sources.mysql.statements import TableName
+from rainband.sources.mysql.table_maps import Layout
+from rainband.sources.mysql.values import INTEGER_TYPES
+
+NO_SUCH_DATABASE, NO_SUCH_TABLE = 1049, 1146
+KEY_TYPES = {*INTEGER_TYPES, "decimal", "year", "char", "varchar", "binary", "varbinary", "uuid"}
+KEY_TYPES |= {"date", "datetime", "timestamp"}
+CASCADE = re.compile(r"^  CONSTRAINT (.+?) FOREIGN KEY .* ON (?:DELETE|UPDATE) (?:CASCADE|SET NULL)", re.MULTILINE)
+GROWING_TYPES = (INTEGER_TYPES, ("varchar", "text", "mediumtext", "longtext"), ("blob", "mediumblob", "longblob"))
+
+
+class ColumnType(NamedTuple):
+    """`text` is a type such as "decimal(10,2) unsigned"."""
+
+    text: str
+    collation: str
+
+    @property
+    def kind(self) -> str:
+        return re.split(r"\W", self.text)[0]
+
+    @property
+    def charset(self) -> str:
+        return self.collation.partition("_")[0]
+
+    def keeps_values_of(self, old: ColumnType) -> bool:
+        """Whether an ALTER TABLE from the type `old` certainly leaves all values as they were."""
+        if self.charset not in (old.charset, "utf8mb4") or (old.charset == "binary" and self.charset != "binary"):
+            return False
+        if self.kind in ("enum", "set"):
+            return self.text.startswith(old.text.removesuffix(")"))
+        if ("unsigned" in self.text) != ("unsigned" in old.text):
+            return False
+        if self.kind == old.kind and self.kind in ("varchar", "varbinary", "char", "decimal"):
+            old_length, *old_scale = re.findall(r"\d+", old.text)
+            length, *scale = re.findall(r"\d+", self.text)
+            return int(length) >= int(old_length) and scale == old_scale
+        is_grown = any(self.kind in kinds[kinds.index(old.kind) :] for kinds in GROWING_TYPES if old.kind in kinds)
+        return is_grown or self.text == old.text
+
+
+class Table(NamedTuple):
+    """`path` is its quoted name, and `cascades` has the foreign keys that change its rows."""
+
+    name: str
+    path: str
+    columns: dict[str, ColumnType]
+    key: list[str]
+    cascades: list[str]
+
+    @property
+    def key_order(self) -> str:
+        """All that decides the order of its keys."""
+        return ", ".join([f"{name} {self.columns[name].kind} {self.columns[name].collation}" for name in self.key])
+
+
+def describe(connection: Connection, name: str) -> Table | None:
+    """The table, or None if it is missing. Raises UsageError if it cannot be followed."""
+    path = ".".join(map(quoted, connection.locate(name)))
+    try:
+        definition = connection.run(f"SHOW CREATE TABLE {path}")[0][1]
+        listed = connection.run(f"SHOW FULL COLUMNS FROM {path}")
+        key_parts = [row for row in connection.run(f"SHOW INDEX FROM {path}") if row[2] == "PRIMARY"]
+    except ConnectionError as error:
+        if error.__cause__ and error.__cause__.args[0] in (NO_SUCH_DATABASE, NO_SUCH_TABLE):
+            return None
+        raise
+    if not re.search(r"^\).* ENGINE=InnoDB\b", definition, re.MULTILINE):
+        raise UsageError(f"{name} is not an InnoDB table", "Read a table with ENGINE=InnoDB")
+    if re.search(r"^\).* WITH SYSTEM VERSIONING$", definition, re.MULTILINE):
+        raise UsageError(f"the table {name} is system-versioned, so its log includes its history", "Read another table")
+    if not key_parts:
+        raise UsageError(f"the table {name} has no primary key", "Add one")
+    columns = {column: ColumnType(text, collation or "binary") for column, text, collation, *_ in listed}
+    for _, _, _, _, column, _, _, prefix_length, *_ in key_parts:
+        if prefix_length or columns[column].kind not in KEY_TYPES:
+            what = f"a prefix of {column}" if prefix_length else f"the {columns[column].kind.upper()} column {column}"
+            fix = "Use a key of whole columns with integers, decimals, strings, dates or UUIDs"
+            raise UsageError(f"the primary key of {name} has {what}, by which its rows cannot be copied in order", fix)
+    return Table(name, path, columns, [row[4] for row in key_parts], CASCADE.findall(definition))
+
+
+class Catalog(WantedTables):
+    """The tables of a source. One that was dropped is None in `tables`.
+
+    `misfits` has the reason for each table that the fields of the source do not fit now.
+    """
+
+    def __init__(self, connection: Connection, source: CaptureSource, *, ignores_case: bool = False) -> None:
+        self.connection = connection
+        self.source = source
+        self.ignores_case = ignores_case
+        self.names = {self._fold(connection.locate(name)): name for name in source.tables}
+        if len(self.names) < len(source.tables):
+            raise UsageError(f"two of {source.tables} are the same table", "Name it once")
+        self.tables: dict[str, Table | None] = {}
+        self.misfits: dict[str, str] = {}
+        for name in source.tables:
+            self.refresh(name)
+
+    def refresh(self, name: str) -> Table | None:
+        """Look at a table again. Raises UsageError if it cannot be followed."""
+        self.tables[name] = table = describe(self.connection, name)
+        self.misfits.pop(name, None)
+        if table is not None and (misfit := self._misfit(name, table.columns)):
+            self.misfits[name] = misfit
+        return table
+
+    def _misfit(self, name: str, columns: Iterable[str]) -> str:
+        try:
+            self.source.of_table(name).rows.check(name, list(columns), [])
+        except UsageError as error:
+            return str(error)
+        return ""
+
+    def check_columns(self) -> None:
+        """Raise UsageError if a table lacks a wanted column."""
+        for misfit in self.misfits.values():
+            raise UsageError(misfit)
+
+    def must_wait(self, change: Change) -> bool:
+        """Whether a change lacks a wanted column, as its table does now. After a deploy, it may fit."""
+        return change.relation.is_outdated and change.relation.name in self.misfits
+
+    def existing(self, name: str) -> Table:
+        if (table := self.tables[name]) is None:
+            raise UsageError(f"{self.connection.server.name} has no table {name}", "Create it, or correct its name")
+        return table
+
+    def wanted_columns(self, name: str, columns: Iterable[str]) -> list[str]:
+        """Those of the `columns` that the rows of a table are made of."""
+        names = list(columns)
+        rows = self.source.of_table(name).rows
+        if rows.as_dict:
+            return names
+        return [names[place] for places in rows.decoder.fields.places_in(names) for place in places]
+
+    def names_of(self, table: TableName) -> list[str]:
+        database, wanted = self._fold(table)
+        return [name for key, name in self.names.items() if key[0] == database and wanted in ("", key[1])]
+
+    def layout(self, name: str, parse: Callable[[Mapping[str, str]], Layout]) -> Layout:
+        table = self.refresh(name)
+        layout = parse({column: kind.kind for column, kind in table.columns.items()} if table else {})
+        relation = layout.relation
+        reader_columns = self.source.of_table(name).reader_columns(relation.columns)
+        relation.reader_key = [place for place, column in enumerate(relation.columns) if column in reader_columns]
+        key = [place for place, column in enumerate(relation.columns) if table and column in table.key]
+        relation.identity = [*relation.key, *key, *relation.reader_key]
+        relation.is_outdated = bool(self._misfit(name, relation.columns))
+        relation.lacks_key = table is None or len(key) < len(table.key)
+        return layout
+
+    def _fold(self, table: TableName) -> TableName:
+        return (table[0].lower(), table[1].lower()) if self.ignores_case else table

@@ -1,0 +1,48 @@
+"""The position of `MySqlChanges`, and the tuple as which it is stored. Pure."""
+
+from __future__ import annotations
+
+from typing import Any, NamedTuple
+
+from rainband.sources.capture.changes import Transaction
+
+Mark = tuple[str, int, int]
+"""A GTID and the start time of its transaction, which tells it from one with the same GTID in another history."""
+
+
+class KnownTable(NamedTuple):
+    """What the reader remembers about a table."""
+
+    name: str
+    last: tuple[str, ...] | None
+    """The last key that was copied: () before the first, and None after the last."""
+    key_order: str
+    """The order in which `last` is valid."""
+    columns: tuple[tuple[str, str, str], ...]
+    """The name, the type and the collation of each column."""
+
+
+class Position(NamedTuple):
+    """How far the log was read, and how far each table was copied at that point."""
+
+    gtids: str
+    """The transactions that are finished."""
+    latest: Mark | None
+    """The last of those."""
+    unfinished: Mark | None
+    """The transaction that was emitted in part."""
+    emitted: tuple[tuple[str, int], ...]
+    """How many of its items were emitted. They are counted by table, so that a deploy may add or remove tables."""
+    tables: tuple[KnownTable, ...]
+
+    def stored(self) -> tuple[Any, ...]:
+        return *self[:4], tuple(map(tuple, self.tables))
+
+
+def position_of(stored: Any) -> Position:
+    gtids, latest, unfinished, emitted, tables = stored
+    return Position(gtids, latest, unfinished, emitted, tuple([KnownTable(*table) for table in tables]))
+
+
+def mark_of(transaction: Transaction) -> Mark:
+    return *transaction.gtid, transaction.start_time

@@ -1,0 +1,51 @@
+"""Reads tables as they are now, for a bounded run. It needs no binlog."""
+
+from __future__ import annotations
+
+from contextlib import ExitStack, closing
+from typing import TYPE_CHECKING, Any
+
+from rainband.sources.contract import Block, Reader
+from rainband.sources.mysql.catalog import Catalog
+from rainband.sources.mysql.snapshot import CHUNK_ROWS, Key, estimate_rows, read_chunk
+
+if TYPE_CHECKING:
+    from rainband.sources.mysql.spout import MySqlSource
+
+
+class PresentReader(Reader):
+    """Reads all tables in one transaction. Its position has the last key of each, or None after the last."""
+
+    def __init__(self, source: MySqlSource, position: Any) -> None:
+        self.source = source
+        self.position = position
+        self.copied: dict[str, Key | None] = {name: dict(position or ()).get(name, ()) for name in source.tables}
+        self.ended = all(last is None for last in self.copied.values())
+        self.connection = source.connect()
+        with ExitStack() as stack:
+            stack.enter_context(closing(self.connection))
+            self.catalog = Catalog(self.connection, source)
+            self.catalog.check_columns()
+            self.rows_left = sum([estimate_rows(self.connection, self.catalog.existing(name)) for name in self.copied])
+            self.connection.run("START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY")
+            stack.pop_all()
+
+    def read(self, limit: int) -> Block | tuple[()]:
+        name, after = next((name, last) for name, last in self.copied.items() if last is not None)
+        table = self.catalog.existing(name)
+        chunk = read_chunk(self.catalog, table, after, min(limit, CHUNK_ROWS), self.source.context.wall())
+        self.copied[name] = chunk.last
+        self.position = tuple(self.copied.items())
+        self.ended = all(last is None for last in self.copied.values())
+        self.rows_left -= len(chunk.rows)
+        return self.source.block_of(chunk.rows) if chunk.rows else ()
+
+    @property
+    def is_at_commit(self) -> bool:
+        return self.ended
+
+    def lag(self) -> int:
+        return max(1, self.rows_left)
+
+    def close(self) -> None:
+        self.connection.close()

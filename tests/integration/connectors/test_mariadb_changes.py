@@ -1,0 +1,35 @@
+"""`MySqlChanges` against a real MariaDB. tests/stores/test_mysql.py runs the same contract against MySQL."""
+
+from contextlib import contextmanager
+
+import pytest
+from servers.mysql import BinlogMariaDb
+
+from kit.connectors import serving
+from kit.mysql import MySqlChangesContract, position_now, rows_since, spout_of
+from kit.mysql_mirror import check_mirror
+from kit.search import MockSearch
+from rainband import UsageError
+
+
+@pytest.fixture(scope="module")
+def server():
+    yield from serving(BinlogMariaDb)
+
+
+class TestMariaDb(MySqlChangesContract):
+    def test_a_versioned_table_is_refused(self, server):
+        server.run("ALTER TABLE notes ADD SYSTEM VERSIONING")
+        with pytest.raises(UsageError, match="system-versioned"):
+            position_now(spout_of(server))
+
+    def test_several_replication_domains(self, server):
+        with self.following(server) as source:
+            for domain in (7, 0, 7):
+                server.run(f"SET gtid_domain_id = {domain}", "UPDATE notes SET text = CONCAT(text, '!')")
+            assert source.take(2) == [(1, "old!", "update"), (1, "old!!", "update")]
+            assert rows_since(spout_of(server), source.reader.position) == [(1, "old!!!", "update")]
+
+    def test_a_mirror_equals_its_table_through_kills_and_deploys(self, server):
+        with contextmanager(serving)(MockSearch) as search:
+            check_mirror(server, search, rows=3000)
