@@ -49,6 +49,7 @@ class EditLog:
         self.number = number
         self.covered = 0
         self.edits: list[ListEdit] = []
+        self.dropped = 0  # items at the start, since the last of the `edits`
         self.first_edit = 0  # the number of `edits[0]`
         self.saved_edits = 0  # how many of them the latest snapshot has
         self.saved_length = 0  # of the list in that snapshot
@@ -57,10 +58,19 @@ class EditLog:
     def add(self, start: int, end: int, items: list[Any]) -> None:
         if end >= self.covered:
             self.covered = min(self.covered, start)
+        elif start == 0 and not items:
+            self.dropped += end
+            self.covered -= end
         elif start < end or items:
+            self.log_dropped()
             self.edits.append((start, end, items.copy()))
             self.covered += len(items) - (end - start)
             self.unsaved_size += 1 + len(items)
+
+    def log_dropped(self) -> None:
+        if self.dropped:
+            self.edits.append((0, self.dropped, []))
+            self.dropped = 0
 
     def add_rewrite(self, before: list[Any], after: list[Any]) -> None:
         """The whole list is replaced. Find the run of old items with which it still begins."""
@@ -114,11 +124,12 @@ class EditedRows(Rows):
                 del self.logs[row]
             return items.copy()
         # Edits pile up while checkpoints fail.
-        if log is None or sum([1 + len(edit[2]) for edit in log.edits]) > log.covered:
+        if log is None or (log.edits and sum([1 + len(edit[2]) for edit in log.edits]) > log.covered):
             self.lists_numbered += 1
             log = self.logs[row] = EditLog(self.lists_numbered)
         else:
             self.rows_unwritten += min(1.0, log.covered / log.saved_length)
+        log.log_dropped()
         log.edits.append((log.covered, AFTER_ALL, items[log.covered :]))
         log.covered = log.saved_length = len(items)
         log.saved_edits = len(log.edits)
