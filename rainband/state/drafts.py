@@ -12,7 +12,7 @@ from typing import Any
 from rainband.state.collections import ListTable, MapTable
 from rainband.state.rows import ABSENT
 from rainband.state.tables import FOREVER, Table, ValueTable
-from rainband.state.values import copied, is_constant, same
+from rainband.state.values import copied, is_constant
 from rainband.state.views import ListView, MapView
 
 
@@ -89,7 +89,7 @@ class ValueDrafts(Drafts):
     def write_back(self, draft: Draft) -> None:
         value = draft.values[self.name]
         start = self.clock()
-        if self.name in draft.assigned or not same(value, draft.originals[self.name]):
+        if self.name in draft.assigned or self.table.was_changed(value, draft.originals[self.name]):
             self.table.assign(None, value)
         if not is_constant(value):
             self.copy_s += self.clock() - start
@@ -142,7 +142,7 @@ class ListDrafts(CollectionDrafts):
         view: ListView = draft.values[self.name]
         stored = self.table.read(None)
         for position, value in view.changed.items():
-            if position >= view.start and not same(value, view.row[position]):
+            if position >= view.start and self.table.was_changed(value, view.row[position]):
                 stored[position] = value
         if view.start or view.is_trimmed:
             del stored[: view.start]
@@ -172,7 +172,7 @@ class MapDrafts(CollectionDrafts):
         view: MapView = draft.values[self.name]
         stored = self.table.read(None)
         for key, value in view.copies.items():
-            if not same(value, view.row[key]):
+            if self.table.was_changed(value, view.row[key]):
                 stored[key] = value
         for key, value in view.written.items():
             if (value is ABSENT or key in view.moved) and key in stored:

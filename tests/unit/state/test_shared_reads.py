@@ -4,8 +4,9 @@ import io
 
 import pytest
 
-from rainband import ListState, MapState, State
+from rainband import ListState, MapState, State, StatefulBolt, TopologyBuilder, complete_topology
 from rainband.errors import StateRefused
+from rainband.sources import IterableSpout
 from rainband.state.binding import bind_tables
 from rainband.state.tables import Call
 
@@ -97,3 +98,22 @@ def test_reading_is_allowed_and_changing_is_refused(kind, place):
     change(PLACES[place](bolt))
     with pytest.raises(StateRefused, match="changed its shared state"):
         call.commit()
+
+
+class AsyncReader(StatefulBolt):
+    outputs = ("rules",)
+    router = State(Router(), shared=True)
+
+    async def execute(self, tup):
+        if tup["key"] == "changes":
+            self.router.rules.pop()
+        self.emit([self.router.check()])
+
+
+@pytest.mark.slow
+def test_an_async_call_may_read_but_not_change():
+    builder = TopologyBuilder("routed")
+    builder.set_spout("keys", IterableSpout(["reads", "changes"], outputs=["key"]))
+    builder.set_bolt("reader", AsyncReader()).fields_grouping("keys", ["key"])
+    done = complete_topology(builder.create_topology(), raise_errors=False)
+    assert (list(done.emitted("reader")), done.statistics.dead_letters) == ([(20,)], 1)
