@@ -1,5 +1,7 @@
 """Silence makes no backlog late, a source that is far ahead waits, and a row from the future harms no other."""
 
+from random import Random
+
 import pytest
 
 from rainband import JoinBolt, LocalCluster, ReliableSpout, State, StatefulBolt, TopologyBuilder, Tumbling, WindowedBolt
@@ -195,3 +197,20 @@ def test_a_row_from_the_future_neither_resets_state_nor_keeps_it():
     assert table.shown("a") == 2
     table.expire(30.0)
     assert table.rows.size == 0
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_the_heap_of_partitions_finds_what_a_scan_finds(seed):
+    dice = Random(seed)
+    spout = progress.SpoutProgress(idle_s=20, unread=lambda: {"0", "1"})
+    for now in map(float, range(400)):
+        name, action = str(dice.randrange(12)), dice.randrange(10)
+        if action == 0:
+            spout.expect([name], now)
+        elif action <= 2:
+            spout.forget(name)
+        elif action == 3 and dice.random() < 0.1:
+            spout.restore(spout.saved(now, now), now, now)
+        else:
+            spout.emitted(now + dice.randint(-30, 30), name, now, None)
+        assert spout._behind(now) == spout._behind_among_all(now)
