@@ -103,6 +103,7 @@ class SpoutProgress:
         self.ended_at = BEGINNING  # the latest time of the partitions that have ended
         self.lead: Lead | None = None  # from the first call of `must_wait` on
         self.partition_leads: dict[str, Lead] = {}
+        self.marked_leads: dict[str, Lead] = {}  # those with marks, as no other can be too far ahead
         self.partitions_ahead: set[str] = set()
 
     def wait_for(self, lost: Collection[object], now: float) -> None:
@@ -141,6 +142,7 @@ class SpoutProgress:
         """The partition has ended, so it holds nothing back any more."""
         watermark, _ = self.partitions.pop(partition, (BEGINNING, 0.0))
         self.partition_leads.pop(partition, None)
+        self.marked_leads.pop(partition, None)
         self.ended_at = max(self.ended_at, watermark)
         self.watermark = max(self.watermark, self._behind(self.emitted_at))
 
@@ -188,14 +190,20 @@ class SpoutProgress:
         if self.lead is not None:
             if partition not in self.partition_leads:
                 self.partition_leads[partition] = Lead()
-            self.partition_leads[partition].add(max(known[0], time), rows)
+            self._add_to_lead(partition, max(known[0], time), rows)
+
+    def _add_to_lead(self, partition: str, watermark: float, rows: int) -> None:
+        lead = self.partition_leads[partition]
+        lead.add(watermark, rows)
+        if lead.unmarked == 0 and lead.marked:
+            self.marked_leads[partition] = lead
 
     def count_ahead(self, partition: str, rows: int) -> None:
         """The last tuples of the partition carried tables, with so many more rows."""
         if self.lead is not None:
             self.lead.add(self.watermark, rows)
         if partition in self.partition_leads:
-            self.partition_leads[partition].add(self.partitions[partition][0], rows)
+            self._add_to_lead(partition, self.partitions[partition][0], rows)
 
     def must_wait(self, slowest: float, present: float, now: float) -> bool:
         """Whether the task is too far ahead of the `slowest` other one. Also finds the partitions that are.
@@ -209,7 +217,8 @@ class SpoutProgress:
             self.look_at, self.woke_at = now + LOOK_S, END
             self.watermark = max(self.watermark, self._behind(now))
         own = END if self.watermark >= present else self.watermark
-        self.partitions_ahead = {name for name, lead in self.partition_leads.items() if lead.is_too_far(own)}
+        self.partitions_ahead = {name for name, lead in self.marked_leads.items() if lead.is_too_far(own)}
+        self.marked_leads = {name: lead for name, lead in self.marked_leads.items() if lead.marked}
         for name in self.partitions_ahead:
             self.partitions[name] = (self.partitions[name][0], now)  # it waits, and is not silent
         return self.lead.is_too_far(END if slowest >= present else slowest)
