@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from rainband.records.letters import StoredLetters
 
 SHOWN = 100
+UNGROUPED_MAX = 10  # so few can be read one by one
 
 
 @click.command("dead-letters")
@@ -50,7 +51,7 @@ def dead_letters_command(
 ) -> int:
     """List the dead letters of topology NAME that no bolt subscribes to, oldest first.
 
-    By default, it lists the newest 100, and with --json all.
+    By default, it lists the newest 100 and counts all by error. With --json, it lists all.
 
     Deploy a fix with submit --replace, then use --replay. A row that fails again becomes a new dead letter. One that is
     late for its component stays a dead letter. The exit code is 1 if any could not be replayed.
@@ -68,7 +69,8 @@ def dead_letters_command(
     if limit is None and (newest or not as_json):
         limit = SHOWN
         newest = True
-    found = running.dead_letters(late=late, component=component, limit=limit, newest=newest)
+    by_error = not (late or as_json)
+    found = running.dead_letters(late=late, component=component, limit=limit, newest=newest, by_error=by_error)
     if as_json:
         print_json(found)
     else:
@@ -134,6 +136,12 @@ def lines(
         yield f"    {one_line(f'from {letter.origin}: {pairs(letter.values)}')}"
         if letter.state:
             yield f"    state: {one_line(pairs(letter.state))}"
+    if found.groups and (found.kept > UNGROUPED_MAX or found.kept > len(found.letters)):
+        yield "by error:"
+        for group in found.groups:
+            yield f"{group.count:>9,}  {one_line(f'{group.component}: {group.pattern}')}"
+        if others := found.kept - sum([group.count for group in found.groups]):
+            yield f"{others:>9,}  other errors"
     parts = [f"{counted(found.kept, 'late row' if late else 'dead letter')} stored"]
     if len(found.letters) < found.kept:
         which = "newest" if newest else "oldest"

@@ -134,12 +134,16 @@ def report_passed(now: Statistics, seconds: float, report: Callable[[str], None]
 
 
 def point_to_rollback(running: Running, note: Callable[[str], None], with_state: bool = False) -> None:
-    """Say how to undo a deploy whose code has raised errors already. `with_state`: it may have discarded state."""
-    if error := last_error(running):
+    """Say how to undo a deploy that has brought new errors already. `with_state`: it may have discarded state."""
+    if error := last_error(running, only_new=True):
         option = " --with-state" if with_state else ""
         note(f"the new version has errors: {error}. To undo the deploy: rainband rollback {running.name}{option}")
 
 
-def last_error(running: Running) -> str:
+def last_error(running: Running, only_new: bool = False) -> str:
+    """The latest error that began with the deploy. If there is none, the latest of all, unless `only_new`."""
     errors = [error for error in running.errors() if error.count]
+    new_errors = [error for error in errors if error.is_new is not False]  # a Nimbus before 0.7.0 cannot tell
+    if new_errors or only_new:
+        errors = new_errors
     return describe_error(errors[-1], labels=running.statistics().labels) if errors else ""

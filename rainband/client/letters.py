@@ -12,7 +12,10 @@ from msgspec.structs import replace
 
 from rainband.errors import NeedsConsent, NotReached, UsageError, did_you_mean
 from rainband.records.letters import (
+    EXAMPLES_MAX,
+    GROUPS_MAX,
     AskLetters,
+    LetterGroup,
     LettersFound,
     Replayed,
     ReplayLetters,
@@ -47,16 +50,17 @@ class LetterClient:
         self.component = component
         self.silent: set[str] = set()
 
-    def stored(self, late: bool, limit: int | None, newest: bool = False) -> StoredLetters:
+    def stored(self, late: bool, limit: int | None, newest: bool = False, by_error: bool = False) -> StoredLetters:
         """Up to `limit` of the oldest letters, or of the `newest`. Either way, the oldest of them comes first."""
         newest = newest and bool(limit)
         letters: list[StoredLetter] = []
         count = PAGE if limit is None else min(limit, PAGE)
-        pages = self._pages(late, "", count, newest)
+        pages = self._pages(late, "", count, newest, by_error)
         if limit and any(page.newest != newest for page in pages):  # an earlier release only pages forward
             everything = self.stored(late, None)
             return replace(everything, letters=everything.letters[-limit:])
         kept = self._kept(pages)
+        groups = merge_groups([group for page in pages for group in page.groups])
         while True:
             # Beyond the end of one worker's page, its letters would be missing.
             ends = [page.letters[-1].id for page in pages if page.has_more and page.letters]
@@ -67,7 +71,8 @@ class LetterClient:
                     break
             if end is None or (limit is not None and len(letters) >= limit):
                 chosen = tuple(letters[:limit])[:: -1 if newest else 1]
-                return StoredLetters(chosen, kept.total(), self.statistics().evicted, tuple(sorted(self.silent)))
+                evicted = self.statistics().evicted
+                return StoredLetters(chosen, kept.total(), evicted, tuple(sorted(self.silent)), groups)
             pages = self._pages(late, end, count, newest)
 
     def replay(
@@ -115,8 +120,10 @@ class LetterClient:
         summary = self.summary()
         return summary.topology_id, summary.assignment.generation if summary.assignment is not None else 0
 
-    def _pages(self, late: bool, after: str, count: int, newest: bool = False) -> list[LettersFound]:
-        answers = self.ask(AskLetters(secrets.token_hex(16), late, self.component, after, count, newest))
+    def _pages(
+        self, late: bool, after: str, count: int, newest: bool = False, by_error: bool = False
+    ) -> list[LettersFound]:
+        answers = self.ask(AskLetters(secrets.token_hex(16), late, self.component, after, count, newest, by_error))
         if not answers:
             name = self.plan.name
             fix = f"They are not lost. Wait until the workers are running, or see: rainband errors {name}"
@@ -132,6 +139,17 @@ class LetterClient:
             fix = did_you_mean(self.component, self.plan.components)
             raise UsageError(f"{self.plan.name} has no component {self.component!r:.80}", fix)
         return kept
+
+
+def merge_groups(groups: Iterable[LetterGroup]) -> tuple[LetterGroup, ...]:
+    """Add up the groups of all workers. The largest comes first."""
+    merged: dict[tuple[str, str], LetterGroup] = {}
+    for group in groups:
+        if other := merged.get((group.component, group.pattern)):
+            examples = heapq.nlargest(EXAMPLES_MAX, [*group.examples, *other.examples], key=attrgetter("id"))
+            group = replace(group, count=group.count + other.count, examples=tuple(examples))
+        merged[group.component, group.pattern] = group
+    return tuple(heapq.nlargest(GROUPS_MAX, merged.values(), key=attrgetter("count")))
 
 
 def workers_of(statistics: Statistics) -> int:

@@ -471,13 +471,20 @@ class Running:
         return StateReader(self._control, self._clock.now, self._pause, self.name, component, showing, timeout_s)
 
     def dead_letters(
-        self, late: bool = False, component: str | None = None, limit: int | None = None, *, newest: bool = False
+        self,
+        late: bool = False,
+        component: str | None = None,
+        limit: int | None = None,
+        *,
+        newest: bool = False,
+        by_error: bool = False,
     ) -> StoredLetters:
         """The stored dead letters, or the `late` rows, oldest first. Rows that a bolt subscribes to are not stored.
 
-        `limit` selects the oldest ones or, with `newest`, the newest ones.
+        `limit` selects the oldest ones or, with `newest`, the newest ones. With `by_error`, the result's `groups`
+        count all stored rows by component and error.
         """
-        return self._letters(component).stored(late, check_whole_number("limit", limit), bool(newest))
+        return self._letters(component).stored(late, check_whole_number("limit", limit), bool(newest), bool(by_error))
 
     def replay_dead_letters(
         self, component: str | None = None, force: bool = False, *, out_of_order: bool = False

@@ -19,6 +19,10 @@ PACKAGE = str(PurePath(__file__).parent.parent)
 NOT_THEIRS = ("/site-packages/", "/dist-packages/", "/lib/python3", "<frozen ")
 NUMBERS = re.compile(r"\d+")
 CAUSE_CHARACTERS_MAX = 200
+NUMBER_OR_ID = re.compile(r"\b[0-9a-f]{8}[0-9a-f-]*\b|(?:(?<!\w)-)?\d+(?:[.,:T-]\d+)*")
+QUOTED = re.compile(r"""(?<!\w)b?(?:'(?:[^'\\]|\\.)*(?:'|$)|"(?:[^"\\]|\\.)*(?:"|$))""")
+EXCEPTION = re.compile(r"\b[A-Z]\w+: ")
+QUOTES_NAMES = re.compile(r"(?:Key|Attribute|Name|Type)Error|UnknownField")
 
 
 def cause_of(error: BaseException) -> str:
@@ -36,6 +40,23 @@ def cause_of(error: BaseException) -> str:
 def cause_in(record: ErrorRecord) -> str:
     """The cause of a record. If it has none, for example because a worker ended, its text without pids and ports."""
     return record.cause or NUMBERS.sub("N", record.error)[:CAUSE_CHARACTERS_MAX]
+
+
+def pattern_of(error: str) -> str:
+    """The first line of an error without the data in it: numbers and quoted values become "…".
+
+    Quoted names stay, because they tell bugs apart: those before the exception, and those of a KeyError and its like.
+    """
+    line = error.partition("\n")[0][:CAUSE_CHARACTERS_MAX]
+    exception = EXCEPTION.search(line)
+    if not (exception and QUOTES_NAMES.match(exception[0])):
+        start = exception.end() if exception else 0
+        line = line[:start] + QUOTED.sub(_hide_value, line[start:])
+    return NUMBER_OR_ID.sub("…", line)
+
+
+def _hide_value(quoted: re.Match[str]) -> str:
+    return quoted[0] if quoted.string.endswith("field ", 0, quoted.start()) else "'…'"
 
 
 def joined(earlier: ErrorRecord | None, error: ErrorRecord) -> ErrorRecord:

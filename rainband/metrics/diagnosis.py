@@ -7,12 +7,12 @@ is at its limit.
 
 >>> lines = ComponentStatistics("lines", kind="spout", tasks=1)
 >>> print(diagnose(Statistics("wc", window_s=5.0, components={"lines": lines})).text)
-The source is the limit: `lines` has nothing to emit 100 % of the time.
+Keeping up, with spare capacity: `lines` has nothing to emit 100 % of the time.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec import structs
 
@@ -72,8 +72,8 @@ def diagnose(statistics: Statistics, has_budget: bool = False, terms: Terms = US
     if (sink := _slow_writes(statistics, terms)) is not None:
         return sink
     if held_back.blocked < HELD_BACK and not waits_for_turn and not piles_up:
-        found = _slow_source(max(spouts.values(), key=lambda spout: (spout.busy, spout.emitted_per_s)))
-        return Diagnosis.of(found.cause, found.text, _unwritten_rows(statistics, terms) or found.cure, found.component)
+        busiest = max(spouts.values(), key=lambda spout: (spout.busy, spout.emitted_per_s))
+        return _slow_source(busiest, _unwritten_rows(statistics, terms) or _unread_rows(spouts.values()))
     if beside:
         return _slow_bolt(statistics, max(beside, key=lambda task: task.busy).component, [], terms)
     parts: dict[str, float] = {}
@@ -181,18 +181,25 @@ def _failing(statistics: Statistics, bolt: ComponentStatistics) -> Diagnosis:
     return Diagnosis.of(Cause.FAILING, text, see("errors", statistics.name, name), name)
 
 
-def _slow_source(spout: ComponentStatistics) -> Diagnosis:
+def _slow_source(spout: ComponentStatistics, backlog: str | Hint = "") -> Diagnosis:
+    """Explain that nothing holds the spouts back. `backlog` says where rows wait nevertheless."""
     name = spout.component
     if spout.busy >= FULL:
         text = f"The source is the limit: `{name}` spends {percent(spout.busy)} of its time in next_tuple."
-        cure = "Read more per call, or give it more tasks and workers."
-    else:
-        idle = 1.0 - spout.busy - spout.blocked
-        text = f"The source is the limit: `{name}` has nothing to emit {percent(idle)} of the time."
-        cure = "The topology is keeping up and has spare capacity."
-        if spout.lag and spout.lag > LAG_S * max(1.0, spout.emitted_per_s):
-            cure = f"But {spout.lag:,} rows are waiting in its source."
-    return Diagnosis(Cause.SLOW_SOURCE, text, cure, name)
+        cure = backlog or "Read more per call, or give it more tasks and workers."
+        return Diagnosis.of(Cause.SLOW_SOURCE, text, cure, name)
+    idle = f"`{name}` has nothing to emit {percent(1.0 - spout.busy - spout.blocked)} of the time."
+    if backlog := backlog or _unread_rows([spout]):
+        return Diagnosis.of(Cause.SLOW_SOURCE, f"The source is the limit: {idle}", backlog, name)
+    return Diagnosis(Cause.SLOW_SOURCE, f"Keeping up, with spare capacity: {idle}", component=name)
+
+
+def _unread_rows(spouts: Iterable[ComponentStatistics]) -> str:
+    """Say that a source has a backlog, or ''."""
+    for spout in spouts:
+        if spout.lag and spout.lag > LAG_S * max(1.0, spout.emitted_per_s) and spout.busy < FULL:
+            return f"But {spout.lag:,} rows are waiting in the source of `{spout.component}`."
+    return ""
 
 
 def _unwritten_rows(statistics: Statistics, terms: Terms) -> str | Hint:

@@ -9,6 +9,7 @@ they take its place. They also find what loses rows without stopping anything, s
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from math import inf
 
 import msgspec
 
@@ -27,8 +28,8 @@ from rainband.metrics.proofs import degraded, failing
 from rainband.metrics.proofs import rows as rows
 from rainband.metrics.terms import USUAL_TERMS, Terms
 from rainband.metrics.trends import MANY_ROWS, STUCK_S, Lately, Trend
-from rainband.records.health import Finding, Health, Verdict, see
-from rainband.records.heartbeats import WorkerHeartbeat, WorkerState
+from rainband.records.health import Finding, Health, Verdict, see, text_of
+from rainband.records.heartbeats import ErrorRecord, WorkerHeartbeat, WorkerState
 from rainband.records.placement import TopologyStatus
 from rainband.records.statistics import Cause, ComponentStatistics, Diagnosis, Statistics
 
@@ -38,6 +39,9 @@ SOME_FAIL = 0.05  # of the tuples
 ROOM_TO_GROW = 0.5  # of the memory in use
 STOPS_ALL = {"failed", "silent", "crash_loop", "missing_workers", "stuck", "no_checkpoint"}
 FAILURES = {"tuples_fail", "trees_fail", "dead_letters"}
+FROM_ERRORS = {*FAILURES, "stuck", "source_down", "held_up"}
+ERROR_CHARACTERS_MAX = 200
+RETRIES_S = 300.0  # from the error of a row to its dead letter
 # For each kind of failed proof, the kinds of findings that explain it, besides those that stop everything.
 EXPLAINED_BY = {
     "tuples_fail": FAILURES,
@@ -88,11 +92,9 @@ def with_health(
             findings.append(found)
     findings = findings or ([] if now.drained else list(proofs.of_backlog(now, lately)))
     findings += unsaved
-    findings.sort(key=lambda found: found.kind != "broken_link")  # it explains the timeouts and missing checkpoints
     if not findings:
         return now
-    # Trees fail at the spout because of what is wrong below it, so that comes first.
-    findings.sort(key=lambda found: (found.verdict is not Verdict.FAILING, found.kind == "trees_fail"))
+    findings = list(blame_deploy(sorted(findings, key=rank), now, lately, has_state))
     worst, diagnosis = findings[0], now.diagnosis
     as_worst = worst.text, worst.hint or worst.cure, worst.component
     if worst.kind == "silent" and worst.verdict is Verdict.FAILING and diagnosis.cause is not Cause.MISSING_WORKERS:
@@ -104,6 +106,55 @@ def with_health(
         elif diagnosis.cause is Cause.SLOW_SOURCE and now.components[diagnosis.component].busy < FULL:
             diagnosis = Diagnosis.of(Cause.DEGRADED, *as_worst)
     return msgspec.structs.replace(now, health=Health(worst.verdict, tuple(findings)), diagnosis=diagnosis)
+
+
+def rank(finding: Finding) -> tuple[bool, bool, bool, float]:
+    """The sort key that puts the largest problem first.
+
+    A finding that counts no rows, such as a missing worker, comes first if it is failing. If it only degrades, it comes
+    before a handful of bad rows, but after many.
+    """
+    is_failing = finding.verdict is Verdict.FAILING
+    size = finding.rows or (inf if is_failing else MANY_ROWS)
+    # Trees fail at the spout because of what is wrong below it. A broken link explains timeouts and late checkpoints.
+    return not is_failing, finding.kind == "trees_fail", finding.kind != "broken_link", -size
+
+
+def blame_deploy(findings: Sequence[Finding], now: Statistics, lately: Lately, has_state: bool) -> Iterator[Finding]:
+    """Add each error that began with the last deploy to the first finding that it explains, and offer the rollback."""
+    # An exception says more than the spout's report that it gave up the row.
+    unnamed = sorted(lately.new_errors, key=lambda error: (not error.code, -error.count))
+    named: list[ErrorRecord] = []
+    for finding in findings:
+        errors = [error for error in unnamed if may_cause(error, finding, now, has_state)]
+        if finding.rows:  # it is about the last minute, and an error that has stopped does not explain that
+            errors = [error for error in errors if error.at > lately.wall - RETRIES_S]
+        if lately.deploy is None or not errors or (not errors[0].code and named):
+            yield finding
+            continue
+        named += errors
+        unnamed = [error for error in unnamed if error not in errors]
+        error = errors[0]
+        where = f" in `{error.component}`" if error.component in now.components.keys() - {finding.component} else ""
+        message = error.error.partition("\n")[0][:ERROR_CHARACTERS_MAX].replace("`", "'")
+        text = sentence(f"{finding.text} This error{where} began with the last deploy: {message}")
+        option = " --with-state" if lately.deploy.needs_old_state else ""
+        advice = f"Deploy a fix, or undo the deploy (rainband rollback {now.name}{option})."
+        hint = msgspec.structs.replace(finding.hint or see("errors", now.name), advice=advice)
+        yield msgspec.structs.replace(
+            finding, text=text, cure=text_of(hint), hint=hint, rollback_to=lately.deploy.rollback_to
+        )
+
+
+def may_cause(error: ErrorRecord, finding: Finding, now: Statistics, has_state: bool) -> bool:
+    """Whether a finding is about the calls that raise this error."""
+    if finding.kind in ("failed", "crash_loop"):
+        return True
+    if finding.kind not in FROM_ERRORS or (finding.kind == "dead_letters" and not finding.rows):  # not this version's
+        return False
+    # Without state, the spout gives up the rows that its bolts fail.
+    is_for_bolts = not has_state and finding.kind in FAILURES and now.components[finding.component].kind == "spout"
+    return error.component == finding.component or (is_for_bolts and error.component in now.components)
 
 
 def explains(known: Finding, unproved: Finding) -> bool:
@@ -162,7 +213,8 @@ def of_workers(now: Statistics, lately: Lately, has_state: bool) -> Iterator[Fin
         yield degraded("memory_limit", text, cure)
     if lately.lost:
         cure = "Give the spout position() and seek(), so that it reads them again."
-        yield degraded("lost_rows", f"A worker died and lost {rows(lately.lost)}.", cure)
+        text = f"A worker died and lost {rows(lately.lost)}."
+        yield Finding.of(Verdict.DEGRADED, "lost_rows", text, cure, rows=lately.lost)
 
 
 def of_memory(workers: Sequence[WorkerHeartbeat]) -> Iterator[Finding]:
@@ -195,7 +247,7 @@ def obstacle_of(now: Statistics, component: ComponentStatistics, trend: Trend, t
         )
     if (stuck := proofs.stuck_call(now, component, terms)) is not None:
         return stuck
-    failures = failures_of(now, component)
+    failures = failures_of(now, component, trend)
     if failures is not None and (failures.verdict is Verdict.FAILING or not trend.dead_letters):  # else said twice
         return failures
     if not trend.backlog_grows:
@@ -213,7 +265,7 @@ def obstacle_of(now: Statistics, component: ComponentStatistics, trend: Trend, t
     return None
 
 
-def failures_of(now: Statistics, component: ComponentStatistics) -> Finding | None:
+def failures_of(now: Statistics, component: ComponentStatistics, trend: Trend) -> Finding | None:
     """Tuples that fail, or wait for another try."""
     name, failed_per_s, is_spout = component.component, component.failed_per_s, component.kind == "spout"
     kind = "trees_fail" if is_spout else "tuples_fail"
@@ -222,7 +274,8 @@ def failures_of(now: Statistics, component: ComponentStatistics) -> Finding | No
     if failed_per_s >= max(FAILS_MIN, SOME_FAIL * rows_per_s):
         part = failed_per_s / max(failed_per_s, rows_per_s)
         text = f"{percent(part)} of the rows in `{name}` are failing{' or timing out' if is_spout else ''}."
-        return (failing if part >= FAILS else degraded)(kind, text, cure, name)
+        verdict = Verdict.FAILING if part >= FAILS else Verdict.DEGRADED
+        return Finding.of(verdict, kind, text, cure, name, rows=trend.failed)
     if component.retrying > rows_per_s:
         found = failing if component.retrying >= MANY_ROWS else degraded
         return found(kind, f"`{name}` has {rows(component.retrying)} waiting for a retry.", cure, name)
@@ -236,14 +289,16 @@ def given_up(topology: str, component: ComponentStatistics, trend: Trend) -> Ite
     if trend.dead_letters:
         text = f"`{name}` has dead-lettered {rows(trend.dead_letters)} in the last minute."
         cure = see("dead-letters", topology, advice=retry_advice.for_dead_letters(component))
-        yield (failing if trend.dead_letters >= most else degraded)("dead_letters", text, cure, name)
+        verdict = Verdict.FAILING if trend.dead_letters >= most else Verdict.DEGRADED
+        yield Finding.of(verdict, "dead_letters", text, cure, name, rows=trend.dead_letters)
     if trend.gaps and component.kind == "spout":
         text = f"`{name}` detected missing rows in its source in the last minute."
         yield degraded("lost_rows", text, see("errors", topology, name), name)
     if trend.late:
         text = f"{rows(trend.late)} arrived too late for `{name}` in the last minute."
         cure = see("dead-letters", topology, "--late", advice=lateness_advice(component))
-        yield (failing if trend.late >= most else degraded)("late_rows", text, cure, name)
+        verdict = Verdict.FAILING if trend.late >= most else Verdict.DEGRADED
+        yield Finding.of(verdict, "late_rows", text, cure, name, rows=trend.late)
 
 
 def given_up_before(now: Statistics, lately: Lately) -> Iterator[Finding]:

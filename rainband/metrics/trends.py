@@ -6,8 +6,9 @@ from collections import defaultdict, deque
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
+from rainband.metrics.new_errors import Deploy
 from rainband.metrics.summary import LAG
-from rainband.records.heartbeats import WorkerHeartbeat
+from rainband.records.heartbeats import ErrorRecord, WorkerHeartbeat
 
 STEP_S = 5.0
 STEPS = 12
@@ -72,12 +73,16 @@ class Lately:
     """The recent past of a topology. `crashes` are recent restarts of workers, and `lost` the rows lost with them.
 
     `given_up_before` has the recent dead letters of the version that a deploy has just replaced, by component.
+    `new_errors` are those that began with that `deploy`. Their times compare with `wall`.
     """
 
     trends: Mapping[str, Trend] = field(default_factory=dict)
     crashes: int = 0
     lost: int = 0
     given_up_before: Mapping[str, int] = field(default_factory=dict)
+    deploy: Deploy | None = None
+    new_errors: Sequence[ErrorRecord] = ()
+    wall: float = 0.0
 
     def of(self, component: str) -> Trend:
         return self.trends.get(component) or Trend()

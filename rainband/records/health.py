@@ -42,10 +42,14 @@ class Finding(Record, frozen=True):
     cure: str = ""
     component: str = ""
     hint: Hint | None = None
+    rows: int = 0  # how many rows it has affected in the last minute, if they are counted
+    rollback_to: int = 0  # the version before the deploy with which its errors began, if they did
 
     @classmethod
-    def of(cls, verdict: Verdict, kind: str, text: str, cure: str | Hint = "", component: str = "") -> Finding:
-        return cls(verdict, kind, text, text_of(cure), component, cure if isinstance(cure, Hint) else None)
+    def of(
+        cls, verdict: Verdict, kind: str, text: str, cure: str | Hint = "", component: str = "", rows: int = 0
+    ) -> Finding:
+        return cls(verdict, kind, text, text_of(cure), component, cure if isinstance(cure, Hint) else None, rows)
 
 
 class Health(Record, frozen=True):

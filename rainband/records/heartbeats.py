@@ -45,6 +45,7 @@ class ErrorRecord(Record, frozen=True):
     cause: str = ""
     first_at: float = 0.0
     code: str = ""  # for programs: "service" or "bug" for an exception, or the name of a notice
+    is_new: bool | None = None  # it began with the last deploy. None if Nimbus knows no earlier version's errors
 
 
 class HeldErrors(Record, frozen=True):

@@ -6,6 +6,9 @@ from typing import Any
 
 from rainband.records.record import Record, Token
 
+GROUPS_MAX = 20
+EXAMPLES_MAX = 3
+
 
 class StoredLetter(Record, frozen=True):
     """A row that `component` gave up at `at` (wall time), because of `error`. Ids sort by age.
@@ -31,17 +34,30 @@ class StoredLetter(Record, frozen=True):
     lateness_needed_s: float | None = None
 
 
+class LetterGroup(Record, frozen=True):
+    """The `count` stored letters of one `component` with the same error.
+
+    `pattern` is that error with "…" in place of numbers and quoted values. `examples` are a few, newest first.
+    """
+
+    component: str
+    pattern: str
+    count: int
+    examples: tuple[StoredLetter, ...] = ()
+
+
 class StoredLetters(Record, frozen=True):
     """The oldest or the newest `letters` of the `kept` ones, in either case oldest first.
 
     `evicted` dead letters and late rows had to make room for newer ones. The letters of `silent` workers (`host:port`)
-    are missing.
+    are missing. With `by_error`, `groups` has the 20 most frequent errors of all kept letters, largest first.
     """
 
     letters: tuple[StoredLetter, ...] = ()
     kept: int = 0
     evicted: int = 0
     silent: tuple[str, ...] = ()
+    groups: tuple[LetterGroup, ...] = ()
 
 
 class Replayed(Record, frozen=True):
@@ -68,6 +84,7 @@ class AskLetters(Record, frozen=True, tag="ask_letters"):
     after: str = ""
     count: int = 0
     newest: bool = False
+    by_error: bool = False
 
 
 class LettersFound(Record, frozen=True, tag="letters_found"):
@@ -78,6 +95,7 @@ class LettersFound(Record, frozen=True, tag="letters_found"):
     has_more: bool = False
     kept: dict[str, int] = {}
     newest: bool = False  # as in the question, unless a daemon of an earlier release has ignored that
+    groups: tuple[LetterGroup, ...] = ()
 
 
 class ReplayLetters(Record, frozen=True, tag="replay_letters"):

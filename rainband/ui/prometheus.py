@@ -6,7 +6,7 @@ import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from rainband.metrics.histogram import added, bucket_of, value_of
+from rainband.metrics.histogram import LOWEST, added, bucket_of, value_of
 from rainband.records.checkpoints import CheckpointStatistics
 from rainband.records.health import Verdict
 from rainband.records.heartbeats import DiskSpace, EventClock, StateSize
@@ -112,9 +112,9 @@ def of_topology(now: Statistics, wall: float) -> Iterator[Sample]:
         yield named("topology", field), labels, getattr(now, field)
     if now.lag is not None:
         yield "topology_lag", labels, now.lag
-    yield from latencies("topology", labels, now.latency)
+    yield from quantiles("topology_latency", labels, now.latency)
     spouts = [component for component in now.components.values() if component.kind == "spout"]
-    yield "topology_latency_seconds", labels, Observed(added(spout.latency_totals for spout in spouts))
+    yield "topology_latency_seconds", labels, measured(added(spout.latency_totals for spout in spouts))
     yield "topology_status", {**labels, "status": now.status.value}, 1
     if now.checkpoints is not None:
         yield from of_checkpoints(now.checkpoints, labels)
@@ -175,14 +175,12 @@ def of_component(component: ComponentStatistics, labels: Labels, wall: float) ->
         yield "component_lateness_needed_seconds", labels, component.lateness_needed_s
     for field in RATIOS:
         yield f"component_{field}_ratio", labels, getattr(component, field)
-    yield from latencies("component", labels, component.latency)
-    yield "component_latency_seconds", labels, Observed(component.latency_totals)
+    yield from quantiles("component_latency", labels, component.latency)
+    yield "component_latency_seconds", labels, measured(component.latency_totals)
     if component.delivery:
         yield "sink_info", {**labels, "delivery": component.delivery}, 1
         yield "sink_delay_seconds", labels, Observed(component.delay_totals)
-    if component.delay.count:
-        yield "sink_delay_p50_seconds", labels, component.delay.p50_s
-        yield "sink_delay_p99_seconds", labels, component.delay.p99_s
+    yield from quantiles("sink_delay", labels, component.delay)
     if component.lag is not None:
         yield "component_lag", labels, component.lag
     if component.event_clock is not None:
@@ -211,7 +209,7 @@ def of_task(task: TaskStatistics, labels: Labels) -> Iterator[Sample]:
     yield from sample_fields(task, OF_TASK, labels)
     for field in RATIOS:
         yield f"task_{field}_ratio", labels, getattr(task, field)
-    if task.latency.count:
+    if task.latency.p99_s:
         yield "task_latency_p99_seconds", labels, task.latency.p99_s
     if task.hot_keys:
         yield "task_hot_key_ratio", labels, max(task.hot_keys.values())
@@ -234,8 +232,14 @@ def named(part: str, field: str) -> str:
     return name if name in METRICS else f"{name}_total"
 
 
-def latencies(part: str, labels: Labels, latency: Latency) -> Iterator[Sample]:
-    """The latencies of the last seconds, if there are any."""
-    if latency.count:
-        yield f"{part}_latency_p50_seconds", labels, latency.p50_s
-        yield f"{part}_latency_p99_seconds", labels, latency.p99_s
+def measured(buckets: Mapping[int, int]) -> Observed:
+    """A histogram of latencies, without those that were recorded as 0 because nothing timed them."""
+    return Observed({bucket: count for bucket, count in buckets.items() if bucket > LOWEST})
+
+
+def quantiles(prefix: str, labels: Labels, latency: Latency) -> Iterator[Sample]:
+    """The median and p99 of the last seconds. 0 means that the time was not measured, so it is left out."""
+    if latency.p50_s:
+        yield f"{prefix}_p50_seconds", labels, latency.p50_s
+    if latency.p99_s:
+        yield f"{prefix}_p99_seconds", labels, latency.p99_s

@@ -52,12 +52,16 @@ class WantedTuples(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class WantedLetters(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The oldest or the `newest` `limit` dead letters, or `late` rows, of one component or of all."""
+    """The oldest or the `newest` `limit` dead letters, or `late` rows, of one component or of all.
+
+    With `by_error`, the answer's `groups` count all stored rows by component and error.
+    """
 
     late: bool = False
     component: str | None = None
     limit: Annotated[int, msgspec.Meta(ge=0, le=100_000)] = 100
     newest: bool = False
+    by_error: bool = False
 
 
 class RollbackOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

@@ -147,7 +147,13 @@ def test_rows_that_were_given_up_are_shown_and_replayed_on_a_phone(address, brow
     running.wait_running(timeout_s=60)
     browser.until_text("deploy")
     browser.open(f"{address}#/letters/mistaken/")
-    for expected in ("3\u00a0dead letters stored", "19,99", "<b>oslo</b>"):
+    for expected in ("3\u00a0dead letters stored", "3\u00a0rows in parse: ValueError", "more examples"):
+        browser.until_text(expected)
+    assert not browser.run(cut_off)
+    order = "document.querySelector('[name=order]')"
+    browser.run(f"{order}.value = 'oldest'; {order}.dispatchEvent(new Event('change'))")
+    browser.until_true("!!document.querySelector('article > .letters')")
+    for expected in ("19,99", "<b>oslo</b>"):
         browser.until_text(expected)
     assert not browser.run(cut_off)
     browser.run("document.querySelector('.replay').click()")
@@ -156,3 +162,13 @@ def test_rows_that_were_given_up_are_shown_and_replayed_on_a_phone(address, brow
     browser.run("document.querySelector('dialog .sure').click()")
     browser.until_text("dead letters replayed")
     running.wait_until(lambda now: now.components["parse"].acked == 3, timeout_s=60)
+
+
+def test_an_error_that_began_with_a_deploy_links_to_the_rollback(address, browser, cluster):
+    cluster.submit(mistaken.topology(30, corrected=True), replace=True).wait_running(timeout_s=60)
+    cluster.submit(mistaken.topology(60), replace=True)
+    browser.open(f"{address}#/topology/mistaken/")
+    browser.until_text("began with the last deploy: ValueError")
+    browser.run("document.querySelector('.rollback').click()")
+    browser.until_true("document.querySelector('dialog h2')?.innerText.startsWith('Roll back to version')")
+    browser.until_text("State that carries over")

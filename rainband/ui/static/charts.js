@@ -6,6 +6,7 @@ import { clock } from "./format.js";
 const WIDTH = 300;
 const HEIGHT = 84;
 const GROWTH = 1.04; // of the buckets of a histogram, as in rainband/metrics/histogram.py
+const UNMEASURED = -529; // the bucket of 0
 const ROWS = 18;
 const LABEL = 0.25; // of the width, which the label of a deploy may need
 const SAME_DEPLOY_S = 1.5; // the history and the live stream both know it, but by different clocks
@@ -104,6 +105,7 @@ function rowsOf(buckets, scale) {
   const rows = Array(ROWS).fill(0);
   let total = 0;
   for (const [bucket, count] of Object.entries(buckets)) {
+    if (Number(bucket) <= UNMEASURED) continue;
     const row = Math.floor(ROWS * scale.up(GROWTH ** Number(bucket)));
     rows[Math.max(0, Math.min(ROWS - 1, row))] += count;
     total += count;

@@ -11,7 +11,10 @@ export const isRecent = (error, seconds = RECENT_S) => Date.now() / 1000 - error
 
 export function errorList(errors, labels) {
   if (!errors.length) return null;
-  return h("section", { key: "errors", class: "errors" }, h("h3", null, "Errors"), errors.toSorted((a, b) => b.at - a.at).map((error) => one(error, labels)));
+  // Current errors come first: notices, which explain the others and have no count, and then the most frequent.
+  const sorted = errors.toSorted((a, b) => isRecent(b) - isRecent(a) || !b.count - !a.count || b.count - a.count);
+  const list = sorted.map((error) => one(error, labels));
+  return h("section", { key: "errors", class: "errors" }, h("h3", null, "Errors"), list);
 }
 
 function one(error, labels) {
@@ -19,7 +22,8 @@ function one(error, labels) {
   const when = error.count > 1 ? `${number(error.count)} times since ${dayAndClock(error.first_at || error.at)}, most recently ${ago}` : `at ${dayAndClock(error.at)}, ${ago}`;
   const where = `${error.component.startsWith("__") ? "worker" : `${labelOf(labels, error.component)} task ${error.task}`} on ${error.host}:${error.port}`;
   return h("details", { key: `${error.component} ${error.cause || error.error}`, class: !isRecent(error) && "old" },
-    h("summary", null, h("strong", null, error.error), h("span", null, `${when}, ${where}`)),
+    h("summary", null, h("strong", null, error.error), error.is_new && h("b", null, "New with the last deploy"),
+      h("span", null, `${when}, ${where}`)),
     error.tuple && h("p", null, "Input: ", h("code", null, error.tuple)),
     error.traceback && h("pre", null, usersFirst(error.traceback)));
 }

@@ -27,7 +27,7 @@ export function sentences(now) {
     scaling && h("p", { class: "cure" }, words(sentence(`Last scaling decision: ${scaling}`), null, link, labels)));
 }
 
-export function cureOf({ name, labels }, { cure, hint, component }) {
+export function cureOf({ name, labels }, { cure, hint, component, rollback_to: version }) {
   const late = hint?.arguments.includes("--late");
   const [text, href] = {
     errors: ["See the errors", linkOf(name, component)],
@@ -35,7 +35,10 @@ export function cureOf({ name, labels }, { cure, hint, component }) {
     "dead-letters": [late ? "See the late rows" : "See the dead letters", lettersOf(name, late)],
   }[hint?.command] ?? [];
   const advice = text || hint?.command === "checkpoints" ? hint.advice : cure; // this page lists the checkpoints
-  return cure && h("p", { class: "cure" }, words(advice, null, null, labels), text && [advice && " ", h("a", { href }, text)]);
+  const rollback = `#/versions/${encodeURIComponent(name)}/${version}`;
+  return cure && h("p", { class: "cure" }, words(advice, null, null, labels),
+    version > 0 && [" ", h("a", { class: "rollback", href: rollback }, `Roll back to version ${version}`), " · "],
+    text && [advice && " ", h("a", { href }, text)]);
 }
 
 /** For each component with late rows, how to keep them. */

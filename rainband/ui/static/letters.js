@@ -8,11 +8,16 @@ import { labelOf, linkOf, problem, tabs, words } from "./words.js";
 
 const SHOWN = 200;
 const CHARACTERS = 2000; // of one value
+const ORDERS = { error: "by error", newest: "newest first", oldest: "oldest first" };
 
 export class LettersPage {
   constructor({ name, part }, draw) {
-    Object.assign(this, { name, part, draw, title: `${name}: dead letters`, component: "", asked: null, done: "", newest: true, outOfOrder: false });
+    Object.assign(this, { name, part, draw, title: `${name}: dead letters`, component: "", asked: null, done: "", order: "error", outOfOrder: false });
     this.stream = new Stream(name, draw);
+  }
+
+  get newest() {
+    return this.order !== "oldest";
   }
 
   close() {
@@ -21,7 +26,8 @@ export class LettersPage {
 
   /** The letters that the page is set to. They are not polled, because a list that moves cannot be read. */
   letters(late) {
-    const body = { late, limit: SHOWN, newest: this.newest, ...(this.component && { component: this.component }) };
+    const body = { late, limit: SHOWN, newest: this.newest, by_error: !late && this.order === "error" };
+    if (this.component) body.component = this.component;
     if (JSON.stringify(this.list?.body) !== JSON.stringify(body)) {
       this.list = new Requested(`${this.stream.path}/dead-letters`, this.draw, body);
       this.list.request();
@@ -35,16 +41,22 @@ export class LettersPage {
     const { found, failed, busy } = this.letters(late);
     const kind = (text, isLate) => h("a", { href: lettersOf(this.name, isLate), "aria-current": isLate === late && "page" }, text);
     const choose = (event) => { this.component = event.target.value; this.draw(); };
-    const sort = (event) => { this.newest = event.target.value === "newest"; this.draw(); };
+    const sort = (event) => { this.order = event.target.value; this.draw(); };
     const sorted = (letters) => (this.newest ? [...letters].reverse() : letters);
+    const orders = Object.entries(ORDERS).filter(([order]) => !late || order !== "error").map(([order, text]) =>
+      h("option", { key: order, value: order, selected: order === this.order }, text));
+    const row = (one, error) => letter(this.name, one, now?.components[one.component]?.got_replays, now?.labels, error);
+    // Workers of an earlier release send no groups.
+    const list = () => (found.groups.length ? groupList(found, row, now?.labels)
+      : h("ol", { key: "letters", class: "letters" }, sorted(found.letters).map((one) => row(one, one.error))));
     return h("article", null, h("header", { class: "title" }, h("h1", { tabindex: -1 }, this.name), tabs(this.name, "letters")),
       h("div", { class: "seek" }, h("nav", { class: "tabs", "aria-label": "Kind of rows" }, kind("Dead letters", false), kind("Late rows", true)),
         h("label", null, "Component ", h("select", { onchange: choose }, h("option", { value: "" }, "all"), Object.keys(now?.components ?? {}).map((name) => h("option", { key: name, value: name }, labelOf(now.labels, name))))),
-        h("label", null, "Order ", h("select", { name: "order", onchange: sort }, h("option", { value: "newest" }, "newest first"), h("option", { value: "oldest" }, "oldest first"))),
+        h("label", null, "Order ", h("select", { name: "order", onchange: sort }, orders)),
         h("button", { type: "button", disabled: busy, onclick: () => this.list.request() }, "Refresh"),
         !late && h("button", { type: "button", class: "replay", disabled: !found?.kept, onclick: () => this.ask({}) }, "Replay")),
       failed && problem(failed), this.done && !late && h("p", { key: "done", class: "advice", role: "status" }, this.done), late && now && latenessAdvice(now),
-      found && [h("p", { class: "none" }, factsOf(found, now, late, this.newest)), h("ol", { class: "letters" }, sorted(found.letters).map((one) => letter(this.name, one, now?.components[one.component]?.got_replays, now?.labels)))],
+      found && [h("p", { class: "none" }, factsOf(found, now, late, this.newest)), list()],
       this.asked && this.dialog(found));
   }
 
@@ -84,17 +96,34 @@ export class LettersPage {
   }
 }
 
-function factsOf({ letters, kept, silent }, now, late, newest) {
+function factsOf({ letters, groups, kept, silent }, now, late, newest) {
   const total = now && (late ? now.late : now.dead_letters);
   return [`${count(kept, late ? "late row" : "dead letter")} stored${total > kept ? `, out of ${number(total)}` : ""}.`,
-    letters.length < kept && `The ${newest ? "newest" : "oldest"} ${number(letters.length)} are shown.`, now?.evicted > 0 && `The store filled up and evicted ${count(now.evicted, "row")}.`,
+    !groups.length && letters.length < kept
+      && `The ${newest ? "newest" : "oldest"} ${number(letters.length)} are shown.`,
+    now?.evicted > 0 && `The store filled up and evicted ${count(now.evicted, "row")}.`,
     silent.length > 0 && `No response from ${silent.join(", ")}.`].filter(Boolean).join(" ");
 }
 
+/** Each error with its count and its newest row, the most frequent first. */
+function groupList({ groups, kept }, row, labels) {
+  const others = groups.reduce((rest, group) => rest - group.count, kept);
+  const item = ({ component, pattern, count: size, examples }) => {
+    const rows = examples.map((example) => row(example, example.error !== pattern && example.error));
+    return h("li", { key: `${component} ${pattern}` },
+      h("h2", null, h("b", null, count(size, "row")), ` in ${labelOf(labels, component)}: ${pattern}`),
+      h("ol", { class: "letters" }, rows.slice(0, 1)),
+      rows.length > 1 && h("details", null,
+        h("summary", null, count(rows.length - 1, "more example")), h("ol", { class: "letters" }, rows.slice(1))));
+  };
+  return h("ol", { key: "groups", class: "groups" }, groups.map(item),
+    others > 0 && h("li", { key: "others" }, h("h2", null, h("b", null, count(others, "row")), " with other errors")));
+}
+
 /** After a replay, how late a row was says nothing about the disorder of the source. */
-function letter(topology, one, gotReplays, labels) {
+function letter(topology, one, gotReplays, labels, error) {
   const from = one.origin || (one.source !== one.component && labelOf(labels, one.source));
-  return h("li", { key: one.id }, h("strong", null, one.error),
+  return h("li", { key: one.id }, error && h("strong", null, error),
     h("p", { class: "facts" }, `${dayAndClock(one.at)} at `, words(`\`${one.component}\``, null, (name) => linkOf(topology, name), labels), from && `, from ${from}`,
       one.lateness_needed_s > 0 && !gotReplays && `; lateness_s = ${Math.ceil(one.lateness_needed_s)} would have kept it`),
     fields(one.values), one.state !== null && one.state !== undefined && h("details", null, h("summary", null, "State"), h("code", null, shown(one.state))));

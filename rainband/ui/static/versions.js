@@ -7,10 +7,19 @@ import { Rollback } from "./rollback.js";
 import { problem, table, tabs } from "./words.js";
 
 export class VersionsPage {
-  constructor({ name }, draw) {
+  /** `part` is the number of a version to offer a rollback to. */
+  constructor({ name, part }, draw) {
     Object.assign(this, { name, draw, title: `${name}: versions`, versions: [], rollback: null, allowed: false, done: "" });
     this.path = `/api/topologies/${encodeURIComponent(name)}`;
-    const show = (found) => { Object.assign(this, found); draw(); };
+    let offered = Number(part);
+    const show = (found) => {
+      Object.assign(this, found);
+      const version = this.allowed && this.versions.find(({ number, ended_at }) => number === offered && ended_at);
+      if (!version) return draw();
+      offered = 0;
+      history.replaceState(null, "", `#/versions/${encodeURIComponent(name)}/`); // or a reload would offer it again
+      this.ask(version);
+    };
     this.close = poll(`${this.path}/versions`, 2, ({ versions }) => show({ versions, failed: null }), (failed) => show({ failed }));
     ask("/api/me").then((me) => show({ allowed: ["operate", "deploy"].includes(me.role) }), () => {});
   }

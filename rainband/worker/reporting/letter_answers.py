@@ -11,11 +11,12 @@ from typing import Any
 import msgspec
 
 from rainband.errors import describe_error
-from rainband.records.letters import AskLetters, LettersFound, StoredLetter
+from rainband.records.letters import GROUPS_MAX, AskLetters, LettersFound, StoredLetter
 from rainband.topology.plan import Plan
 from rainband.topology.streams import DEAD_LETTERS, LATE
 from rainband.topology.tuples import Tuple
 from rainband.worker.letters.kept import KeptLetter, decode_letter
+from rainband.worker.reporting.letter_groups import LetterGroups
 from rainband.worker.reporting.mask import MASKED, Mask
 from rainband.worker.reporting.taps import showable
 from rainband.worker.tasks.local_task import LocalTask
@@ -46,33 +47,46 @@ class LetterAnswers:
         kind = LATE if question.late else DEAD_LETTERS
         stores = {task: local.letters.kept[kind] for task, local in self.tasks.items() if local.letters.kept[kind]}
         counts: Counter[str] = Counter()
+        groups = LetterGroups() if question.by_error else None
         listing = self.listings.get((kind, question.component))
         if listing is None or not question.after or listing.tasks != self.tasks.keys():
-            ids, counts = sorted_ids(stores.values(), question.component)
+            ids, counts = sorted_ids(stores.values(), question.component, plan, groups)
             listing = self.listings[kind, question.component] = Listing(ids, frozenset(self.tasks))
         listing.used_at = now
         letters: list[StoredLetter] = []
         room = ANSWER_BYTES
+        largest = []
+        for group, newest_ids in groups.largest() if groups else ():
+            examples = []
+            for letter_id in newest_ids:
+                if room < ANSWER_BYTES // 2 or len(largest) >= GROUPS_MAX:
+                    break
+                owner = next(task for task, store in stores.items() if letter_id in store)
+                examples.append(shown(decode_letter(stores[owner][letter_id]), owner, plan, masked))
+                room -= len(msgspec.msgpack.encode(examples[-1]))
+            largest.append(msgspec.structs.replace(group, examples=tuple(examples)))
         has_more = False
         for letter_id in ids_after(listing.ids, question.after, question.newest):
             task = next((task for task, store in stores.items() if letter_id in store), None)
             if task is None:  # it has been replayed or evicted since the first page
                 continue
-            has_more = room < 0 or len(letters) >= question.count
+            has_more = (room < 0 and bool(letters)) or len(letters) >= question.count
             if has_more:
                 break
             letters.append(shown(decode_letter(stores[task][letter_id]), task, plan, masked))
             room -= len(msgspec.msgpack.encode(letters[-1]))
         kept = {} if question.after else dict(counts)
-        return LettersFound(question.token, tuple(letters), has_more, kept, question.newest)
+        return LettersFound(question.token, tuple(letters), has_more, kept, question.newest, tuple(largest))
 
     def forget_unused(self, now: float) -> None:
         """Free the memory of listings that have ended."""
         self.listings = {name: listing for name, listing in self.listings.items() if now < listing.used_at + KEPT_S}
 
 
-def sorted_ids(stores: Iterable[Mapping[str, bytes]], component: str) -> tuple[list[str], Counter[str]]:
-    """The ids of the letters of one component, or with '' of all, and their number by component."""
+def sorted_ids(
+    stores: Iterable[Mapping[str, bytes]], component: str, plan: Plan, groups: LetterGroups | None
+) -> tuple[list[str], Counter[str]]:
+    """The ids of the letters of one component, or with '' of all, and their number by component. Fills `groups`."""
     ids = []
     counts: Counter[str] = Counter()
     for store in stores:
@@ -81,7 +95,14 @@ def sorted_ids(stores: Iterable[Mapping[str, bytes]], component: str) -> tuple[l
             if not component or letter.concerns(component):
                 ids.append(letter_id)
                 counts[letter.component] += 1
+                if groups is not None:
+                    groups.add(letter, failed_in(letter, plan))
     return sorted(ids), counts
+
+
+def failed_in(letter: KeptLetter, plan: Plan) -> str:
+    """The component that could not process it. Without state, a spout keeps the rows that bolts have failed."""
+    return letter.component if plan.has_state else letter.consumer or letter.component
 
 
 def ids_after(ids: list[str], last: str, newest_first: bool) -> Iterator[str]:
@@ -110,10 +131,8 @@ def shown(kept: KeptLetter, task: int, plan: Plan, masked: Collection[str]) -> S
         values = by_name(zip(names, given, strict=False), masked)
     origin = kept.origin or (f"{kept.source}/{kept.stream}" if kept.stream else f"a window or timer of {kept.source}")
     needed_s = None if kept.late_by_s is None else kept.lateness_s + kept.late_by_s
-    # Without state, a spout keeps the rows that bolts have failed.
-    component = kept.component if plan.has_state else kept.consumer or kept.component
     return StoredLetter(
-        kept.id, kept.at, component, task, error, kept.source, kept.stream, origin, values, kept.retries,
+        kept.id, kept.at, failed_in(kept, plan), task, error, kept.source, kept.stream, origin, values, kept.retries,
         kept.time, state, needed_s is not None, needed_s,
     )  # fmt: skip
 
@@ -136,6 +155,8 @@ def named(value: Any, masked: Collection[str]) -> Any:
     """The value, with the tuples that a window or join has kept by their fields."""
     if hasattr(type(value), "__shown__"):  # an element of a stream, in the form in which it is sent
         value = value.__shown__()
+    if hasattr(type(value), "__repr_args__"):  # a pydantic model, without the fields that its repr hides
+        return by_name(value.__repr_args__(), masked)
     if isinstance(value, Tuple):
         return by_name(zip(value.fields, value.values, strict=True), masked)
     if isinstance(value, list) and all(isinstance(item, Tuple) for item in value):

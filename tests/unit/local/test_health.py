@@ -84,7 +84,7 @@ def after(seconds, cluster):
 
 
 def found(now):
-    assert ("is keeping up" in now.diagnosis.cure) <= (now.health.verdict == "healthy")
+    assert ("Keeping up" in now.diagnosis.text) <= (now.health.verdict == "healthy")
     return [now.health.verdict, *[finding.kind for finding in now.health.findings]]
 
 

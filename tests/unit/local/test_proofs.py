@@ -194,7 +194,7 @@ def test_a_fault_fails_its_proof(cluster, topology, seconds, expected, words):
     now = running.statistics()
     assert [f"{found.verdict} {found.kind} {found.component}" for found in now.health.findings] == [expected]
     assert words in f"{now.health} {now.diagnosis}"
-    assert "is keeping up" not in now.diagnosis.cure
+    assert "Keeping up" not in now.diagnosis.text
 
 
 HARMLESS = {

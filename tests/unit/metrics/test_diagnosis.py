@@ -263,7 +263,7 @@ def test_what_is_not_at_work_has_no_bottleneck() -> None:
 
 @pytest.mark.parametrize(
     ("age_s", "call_s", "words"),
-    [(2, 0, "keeping up"), (20, 0, "their checkpoint is not complete"), (20, 19, "20 s for `store` to write them.")],
+    [(2, 0, "Keeping up"), (20, 0, "their checkpoint is not complete"), (20, 19, "20 s for `store` to write them.")],
 )
 def test_a_topology_keeps_up_only_while_its_results_are_written(age_s, call_s, words):
     components = {
@@ -271,4 +271,16 @@ def test_a_topology_keeps_up_only_while_its_results_are_written(age_s, call_s, w
         "store": ComponentStatistics("store", kind="bolt", row_age_s=age_s, call_s=call_s),
     }
     terms = Terms({"store": ComponentTerms(is_sink=True)})
-    assert words in diagnose(Statistics("shop", window_s=5.0, components=components), terms=terms).cure
+    diagnosis = diagnose(Statistics("shop", window_s=5.0, components=components), terms=terms)
+    assert words in f"{diagnosis.text} {diagnosis.cure}"
+    assert ("Keeping up" in diagnosis.text) == (age_s == 2)
+
+
+def test_a_topology_does_not_keep_up_while_any_source_has_a_backlog():
+    components = {
+        "clicks": ComponentStatistics("clicks", kind="spout", busy=0.2, lag=0),
+        "orders": ComponentStatistics("orders", kind="spout", lag=5000),
+    }
+    diagnosis = diagnose(Statistics("shop", window_s=5.0, components=components))
+    assert diagnosis.text.startswith("The source is the limit")
+    assert diagnosis.cure == "But 5,000 rows are waiting in the source of `orders`."

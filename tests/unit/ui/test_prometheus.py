@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
 from rainband import LocalCluster, ReliableSpout, State, StatefulBolt, TopologyBuilder
+from rainband.metrics.histogram import bucket_of
 from rainband.records.heartbeats import DiskSpace
 from rainband.records.statistics import ClusterSummary, ComponentStatistics, Latency, Statistics, SupervisorSummary
 from rainband.ui.prometheus import exposition
@@ -76,7 +79,8 @@ class Bill(StatefulBolt):
     def prepare(self, context):
         self.prices = context.histogram("price")
 
-    def execute(self, tup):
+    async def execute(self, tup):
+        await asyncio.sleep(0.01)  # in virtual time, any other call has no latency
         self.total += 1
         self.prices.observe(tup["price"])
 
@@ -116,3 +120,14 @@ def test_the_disks_of_nimbus_and_of_living_supervisors_are_there() -> None:
         'disk_free_bytes{daemon="nimbus",name="n"}': 5,
         'disk_free_bytes{daemon="supervisor",name="a"}': 3,
     }
+
+
+def test_a_latency_that_was_not_measured_is_not_exported() -> None:
+    latency = Latency(count=100, p50_s=0.0, p99_s=0.005)
+    totals = {bucket_of(0.0): 98, bucket_of(0.005): 2}
+    spout = ComponentStatistics("rows", kind="spout", latency=latency, latency_totals=totals)
+    text = exposition(ClusterSummary("", (), ()), [Statistics("job", latency=latency, components={"rows": spout})], 0.0)
+    lines = [line for line in text.splitlines() if not line.startswith("#")]
+    assert not [line for line in lines if "p50" in line]
+    assert [line.split()[-1] for line in lines if "latency_p99" in line] == ["0.005", "0.005"]
+    assert [line.split()[-1] for line in lines if "latency_seconds_count" in line] == ["2", "2"]

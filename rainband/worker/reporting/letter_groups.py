@@ -1,0 +1,32 @@
+"""Counts stored dead letters by component and error."""
+
+from __future__ import annotations
+
+import heapq
+from collections import defaultdict
+from collections.abc import Iterator
+
+from rainband.metrics.causes import pattern_of
+from rainband.records.letters import EXAMPLES_MAX, GROUPS_MAX, LetterGroup
+from rainband.worker.letters.kept import KeptLetter
+
+COUNTED_MAX = 10 * GROUPS_MAX  # a group that is small here may be among the largest of the whole topology
+
+
+class LetterGroups:
+    """Collects the letters of one worker, for one answer."""
+
+    def __init__(self) -> None:
+        self._ids: defaultdict[tuple[str, str], list[str]] = defaultdict(list)
+        self._patterns: dict[str, str] = {}  # most letters repeat an error word for word
+
+    def add(self, letter: KeptLetter, component: str) -> None:
+        error = letter.reason.removeprefix(f"{letter.origin}: ")
+        if error not in self._patterns:
+            self._patterns[error] = pattern_of(error)
+        self._ids[component, self._patterns[error]].append(letter.id)
+
+    def largest(self) -> Iterator[tuple[LetterGroup, list[str]]]:
+        """Yield the largest groups, each with the ids of its newest letters."""
+        for (component, pattern), ids in heapq.nlargest(COUNTED_MAX, self._ids.items(), key=lambda item: len(item[1])):
+            yield LetterGroup(component, pattern, len(ids)), heapq.nlargest(EXAMPLES_MAX, ids)

@@ -1,0 +1,185 @@
+"""Errors that began with a deploy, the order of findings, and dead letters by error, in virtual time."""
+
+import asyncio
+
+import pydantic
+import pytest
+
+from rainband import Bolt, LocalCluster, ReliableSpout, State, StatefulBolt, TopologyBuilder
+from rainband.cli.dead_letters import lines
+from rainband.cli.deploy_checks import point_to_rollback
+from rainband.metrics import new_errors
+from rainband.metrics.causes import pattern_of
+from rainband.records.heartbeats import ErrorRecord
+
+
+class Order(pydantic.BaseModel):
+    number: int
+    card: str = pydantic.Field("4111", repr=False)
+
+
+class Numbers(ReliableSpout):
+    """Ten rows a second, up to `last`."""
+
+    outputs = ("n", "order")
+    max_retries = 0
+    n = 0
+
+    def __init__(self, last=10**9):
+        self.last = last
+
+    async def next_tuple(self):
+        await asyncio.sleep(0.1)
+        if self.n < self.last:
+            self.n += 1
+            self.emit([self.n, Order(number=self.n)], message_id=self.n)
+
+    def position(self):
+        return self.n
+
+    def seek(self, position):
+        self.n = position
+
+
+class Parse(Bolt):
+    """Every 20th row is bad."""
+
+    outputs = Numbers.outputs
+    max_retries = 0
+
+    def execute(self, tup):
+        if tup["n"] % 20 == 0:
+            int(f"{chr(97 + tup['n'] % 26)}?")
+        self.emit(tup.values)
+
+
+class Price(Bolt):
+    """Its bug fails every fourth row in `bug`."""
+
+    max_retries = 0
+
+    def __init__(self, bug):
+        self.bug = bug
+
+    def execute(self, tup):
+        if tup["n"] % 4 == 1 and tup["n"] in self.bug:
+            raise KeyError("discount")
+
+
+class Total(Price, StatefulBolt):
+    total = State(0)
+
+
+ALWAYS = range(10**9)
+
+
+def job(bug=(), has_state=True, workers=1, last=10**9):
+    builder = TopologyBuilder("job", config={"topology.workers": workers})
+    builder.set_spout("numbers", Numbers(last))
+    builder.set_bolt("parse", Parse()).shuffle_grouping("numbers")
+    builder.set_bolt("price", (Total if has_state else Price)(bug), workers).fields_grouping("parse", ["n"])
+    return builder.create_topology()
+
+
+@pytest.fixture
+def cluster():
+    with LocalCluster(virtual_clock=True) as made:
+        yield made
+
+
+def deploy(cluster, topology, seconds=6):
+    running = cluster.submit(topology, replace=True)
+    cluster.advance(seconds)
+    return running
+
+
+def rollback_advice(running):
+    """What `submit` prints, and the versions that the findings offer."""
+    notes = []
+    point_to_rollback(running, notes.append)
+    return notes, [finding.rollback_to for finding in running.statistics().health.findings if finding.rollback_to]
+
+
+@pytest.mark.parametrize("has_state", [True, False])
+def test_only_an_error_that_began_with_the_deploy_leads_to_a_rollback(cluster, has_state):
+    deploy(cluster, job(has_state=has_state))
+    assert rollback_advice(deploy(cluster, job(has_state=has_state))) == ([], [])
+
+    running = deploy(cluster, job(ALWAYS, has_state))
+    (note,), versions = rollback_advice(running)
+    assert "KeyError: 'discount'" in note
+    assert versions == [2]
+    first, *others = running.statistics().health.findings
+    assert first.text.endswith("began with the last deploy: KeyError: 'discount'.")
+    assert "rainband rollback job" in first.cure
+    assert "waits_out" not in first.cure
+    assert [other.rows < first.rows for other in others] == [True] * len(others)
+
+
+def test_a_rollback_is_not_blamed_and_the_same_bug_is_new_again_after_it(cluster):
+    deploy(cluster, job())
+    running = deploy(cluster, job(ALWAYS), seconds=0.5)
+    running.rollback()
+    cluster.advance(4)
+    assert rollback_advice(running) == ([], [])
+    assert rollback_advice(deploy(cluster, job(ALWAYS)))[1] == [3]
+
+
+def test_a_rescaling_keeps_the_offer_of_a_rollback(cluster):
+    deploy(cluster, job())
+    running = deploy(cluster, job(ALWAYS), seconds=2)
+    running.rebalance(parallelism={"price": 2}, wait_s=1)
+    cluster.advance(6)
+    assert running.statistics().components["price"].tasks == 2
+    assert rollback_advice(running)[1] == [1]
+
+
+def error(text, line="", component="parse", at=1.0):
+    traceback = f'Traceback:\n  File "/code/job.py", line {len(text)}, in execute\n    {line}\n{text}'
+    cause = f"{text.partition(':')[0]} in job.py:{len(text)}"
+    return ErrorRecord(component, 1, "host", 1, at, text, traceback, cause=cause, code="bug")
+
+
+@pytest.mark.parametrize(
+    ("later", "is_new"),
+    [
+        (error("KeyError: 'green tea'", "prices[item]"), False),
+        (error("KeyError: 'jam'", "2 * prices[item]"), False),
+        (error("KeyError: 'discont'", "row['discont']"), True),
+        (error("TypeError: unhashable type: 'list'", "prices[item]"), True),
+        (error("KeyError: 'jam'", "prices[item]", component="total"), True),
+        (error("KeyError: 'discont'", "row['discont']", at=new_errors.BLAME_S + 1), False),
+    ],
+    ids=["same line", "same message", "other key", "other exception", "other component", "much later"],
+)
+def test_errors_are_recognized_by_their_line_of_code_or_their_message(later, is_new):
+    kept = {"parse", "total"}
+    old_errors = set(new_errors.traits_of([error("KeyError: 'jam'", "prices[item]")], kept))
+    (marked,) = new_errors.Deploy(0.0, old_errors, kept, rollback_to=1).mark([later])
+    assert marked.is_new is is_new
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "are_alike"),
+    [
+        ("ValueError: 'a' isn't -1.5", "ValueError: \"it's\" isn't 20", True),
+        ("ValueError: '" + "a" * 300 + "'", "ValueError: 'b'", True),
+        ("KeyError: 'sku-17'", "KeyError: 'sku-4'", True),
+        ("Gone: 0b9e6f1c-51aa-4a7e-9c1d-3f2b8e7a6d5c", "Gone: f47ac10b-58cc-4372-a567-0e02b2c3d479", True),
+        ("KeyError: 'price'", "KeyError: 'amount'", False),
+        ("ValueError: field 'a': 'x' is not a number", "ValueError: field 'b': 'x' is not a number", False),
+    ],
+)
+def test_messages_that_differ_only_in_their_data_have_one_pattern(first, second, are_alike):
+    assert (pattern_of(first) == pattern_of(second)) is are_alike
+
+
+@pytest.mark.parametrize("has_state", [True, False])
+def test_all_stored_dead_letters_are_counted_by_error_over_all_workers(cluster, has_state):
+    running = deploy(cluster, job(ALWAYS, has_state, workers=2, last=60), seconds=9)
+    stored = running.dead_letters(limit=2, newest=True, by_error=True)
+    assert [(group.component, group.count) for group in stored.groups] == [("price", 15), ("parse", 3)]
+    assert [letter.values["order"] for letter in stored.groups[0].examples] == [{"number": n} for n in (57, 53, 49)]
+    assert len(stored.letters) == 2
+    assert [line.split()[:2] for line in lines(stored, "job", False)][-3:-1] == [["15", "price:"], ["3", "parse:"]]
+    assert running.dead_letters().groups == ()
