@@ -16,8 +16,8 @@ from rainband.streams.bolts import PlainSteps, Steps
 from rainband.streams.elements import packed
 from rainband.streams.functions import name_of, without_partial
 from rainband.streams.program import Program
-from rainband.topology.slips import user_classes, warning_for
 
+COPIES = "separate-copies"
 NOT_SENDABLE = (
     "'{step}' runs inside this keyed step, because its input cannot be sent to another bolt: {reason}. If it is "
     "retried, other keys can overtake it on their way to later state. To keep the order, return a serializable value"
@@ -39,20 +39,20 @@ def warnings_of_copies(keyed: Steps, split_off: Steps, name: str) -> Iterator[st
     in_keyed = {id(owner_of(function)): function for function in [*keyed.functions(), *keyed.program.functions]}
     for function in split_off.program.functions:
         owner = owner_of(function)
-        if owner is not None and user_classes(owner) and id(owner) in in_keyed:
-            text = (
+        if owner is not None and id(owner) in in_keyed and COPIES not in getattr(owner, "ignore_warnings", ()):
+            yield (
                 f"'{name_of(in_keyed.pop(id(owner)))}' and '{name_of(function)}' use separate copies of one "
                 f"{type(owner).__name__}, because the second runs in its own bolt '{name}' to keep the order. Pass "
-                "what they share in the element"
+                f'what they share in the element. To silence this, set ignore_warnings = ["{COPIES}"] in the class'
             )
-            yield from warning_for(owner, "separate-copies", text)
 
 
 def owner_of(function: Any) -> object:
-    """The object of a bound method, or the callable object itself. None for plain functions and classes."""
+    """The object of a bound method, or the callable object itself. None unless it is an instance of a user's class."""
     function = without_partial(function)
     owner = function.__self__ if inspect.ismethod(function) else function
-    return None if inspect.isroutine(owner) or isinstance(owner, type) else owner
+    is_built_in = type(owner).__module__.partition(".")[0] in ("rainband", "builtins", "operator")
+    return None if is_built_in or isinstance(owner, type) else owner
 
 
 class Processed(NamedTuple):
