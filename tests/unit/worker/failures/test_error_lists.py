@@ -173,6 +173,7 @@ class WithFields(Bolt):
 
 class WithStates(StatefulBolt):
     blocking = True
+    ignore_warnings = ("no-key",)
     gives_up_on = State(0)
     waits_out = State(0)
 
