@@ -111,11 +111,13 @@ def components(now: Statistics, width: int) -> str:
     """A line for each component, in the order of the flow."""
     rows = []
     more = ("dead", "late") if any(one.dead_letters or one.late for one in now.components.values()) else ()
+    calls = ("calls",) if any(component.calls_in_flight for component in now.components.values()) else ()
     for name in in_order(now):
         component = now.components[name]
-        given_up = (number(component.dead_letters), number(component.late)) if more else ()
-        rows.append((name, number(component.tasks), *flow(component, component.kind == "spout"), *given_up))
-    return columns(("component", *FLOW, *more), rows, width, ("p50",) if more else ())
+        extra = [number(component.calls_in_flight)] if calls else []
+        extra += [number(component.dead_letters), number(component.late)] if more else []
+        rows.append((name, number(component.tasks), *flow(component, component.kind == "spout"), *extra))
+    return columns(("component", *FLOW, *calls, *more), rows, width, ("p50",) if more or calls else ())
 
 
 def sinks(now: Statistics, width: int) -> str:

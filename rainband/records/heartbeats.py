@@ -195,6 +195,7 @@ class TaskCount(Record, frozen=True):
     bad_row_errors: Annotated[
         tuple[str, ...], Custom("Those of the dead_letter_errors that may mean a bad row", merge_with=unite)
     ] = ()
+    calls_in_flight: Annotated[int, Level("Async or blocking calls that have not returned yet")] = 0
 
 
 TASK_MEASURES = collect_measures(TaskCount)

@@ -191,6 +191,7 @@ class ComponentStatistics(Record, frozen=True):
     dead_letter_errors: tuple[str, ...] = ()  # the exception classes that rows have used up their retries on
     slow_state: str = ""  # which State takes most of a busy task's time to copy, and what to use instead
     bad_row_errors: tuple[str, ...] = ()  # those of the `dead_letter_errors` that may mean a bad row
+    calls_in_flight: int = 0  # async or blocking calls that have not returned yet
 
 
 class Cause(StrEnum):

@@ -73,4 +73,9 @@ class OpenCalls:
     def report(self, now: float) -> dict[str, Any]:
         calls = [] if self.end_with_ack else [*self.open, *self.unanchored]
         age_s = max([0.0, *[now - call.began for call in calls if call.began is not None]])
-        return {"concurrency": self.concurrency, "call_age_s": age_s, "longest_call_s": self.longest_call_s}
+        return {
+            "concurrency": self.concurrency,
+            "calls_in_flight": len([call for call in calls if call.began is not None]),
+            "call_age_s": age_s,
+            "longest_call_s": self.longest_call_s,
+        }

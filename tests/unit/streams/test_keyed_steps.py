@@ -17,7 +17,7 @@ from rainband import (
     Tumbling,
     complete_topology,
 )
-from rainband.sources import IterableSpout
+from rainband.sources import IterableSpout, PushSource
 from rainband.streams import Latest, StreamBuilder, run_stream
 
 SLOW = pytest.mark.slow
@@ -130,6 +130,10 @@ def test_flat_map_takes_an_async_generator_and_feeds_several_steps(payments):
     histories, counts = doubled.map_with_state(remember, start=list), doubled.count()
     results = run_stream(histories.merge(counts, doubled.values().map(str)), burst=4)
     assert all(result in results for result in ([1, 0, 3, 0, 400, 0], [20, 0], ("ann", 6), ("bob", 2), "400"))
+
+
+def test_results_can_get_another_key(payments):
+    assert dict(run_stream(payments.key_by("user").map(cents).key_by(lambda n: n % 2).sum())) == {0: 420, 1: 4}
 
 
 def test_a_window_can_follow_a_keyed_map():
@@ -270,6 +274,27 @@ def test_debounced_elements_keep_their_time_through_kills_and_a_rescaling(seed):
         return count_below(builder, "debounce")
 
     run_with_trouble(build, seed, 300)
+
+
+@pytest.mark.parametrize("ends", [False, True])
+def test_a_debounced_element_whose_next_step_fails_can_be_replayed(cluster, ends):
+    vars(WORLD).update(error=KeyError("ann"), notified=[])
+    source = PushSource()
+    builder = StreamBuilder("edits", {"topology.spout.wait.ms": 100})
+    builder.source(source).key_by("user").debounce(1, gives_up_on=(KeyError,)).values().map(notify)
+    running = cluster.submit(builder.create_topology())
+    source.put(PAYMENTS[0])
+    source.put(PAYMENTS[2])
+    if ends:
+        source.end()
+    cluster.advance(3)
+    WORLD.error = None
+    assert running.replay_dead_letters().replayed == 1
+    cluster.advance(1)
+    assert WORLD.notified == [3]
+    source.end()
+    running.wait_drained(30)
+    assert WORLD.notified == [3]
 
 
 # Bolts

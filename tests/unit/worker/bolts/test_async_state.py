@@ -25,6 +25,7 @@ from rainband import (
     complete_topology,
     run_bolt,
 )
+from rainband.cli import monitor_text
 from rainband.sources import IterableSpout
 from rainband.state.collections import ListTable
 from rainband.state.copy_watch import DraftWatch
@@ -209,6 +210,22 @@ def test_a_value_that_cannot_be_stored_drops_the_emits_of_its_call(cluster):
     assert (running.emitted("work"), work.dead_letters, work.acked) == ([(0,), (2,)], 1, 2)
 
 
+def test_a_dead_letter_of_the_bolt_counts_only_if_its_call_returns(cluster):
+    class Rejects(StatefulBolt):
+        def prepare(self, context):
+            self.context = context
+            self.calls = 0
+
+        async def execute(self, tup):
+            self.context.dead_letter(tup.values, "unwanted")
+            await asyncio.sleep(1)
+            self.calls += 1
+            if self.calls == 1:
+                raise TimeoutError
+
+    assert cluster.submit(job(Rejects(), [("ann", 0)]).create_topology()).wait_drained(30).dead_letters == 1
+
+
 class Priced(StatefulBolt):
     outputs = ("at", "price")
     prices = MapState(shared=True)
@@ -301,7 +318,9 @@ def test_open_calls_are_in_flight_and_not_retrying(cluster):
     statistics = running.statistics()
     (count,) = counts_of(running)
     assert (count.retrying, count.concurrency, count.executed, count.queued) == (0, 64, 20, 20)
-    assert count.call_age_s > 0
+    assert statistics.components["work"].calls_in_flight == 20
+    header, _, work = monitor_text.components(statistics, 120).splitlines()
+    assert (header.split()[-1], work.split()[-1]) == ("CALLS", "20")
     assert not statistics.health.findings
 
 
@@ -388,6 +407,23 @@ def test_a_timer_waits_for_the_earlier_rows_of_its_key_and_no_result_is_late(see
     assert fired.keys() == last.keys()
     assert all(fired[minute] >= at for minute, at in last.items())
     assert sum(count for _, count in completed.emitted("count")) == len(rows) + len(fired)
+
+
+@SLOW
+def test_rows_behind_a_slow_call_do_not_become_late_under_a_hold_limit():
+    class Stalls(StatefulBolt):
+        outputs = ("key", "at")
+
+        async def execute(self, tup):
+            await asyncio.sleep(6 if tup["at"] == 7 else 0.01)
+            self.emit(tup.values)
+
+    builder = TopologyBuilder("stalls", {"topology.event.hold.secs": 2, "topology.spout.wait.ms": 100})
+    builder.set_spout("events", Events(140))
+    builder.set_bolt("stalls", Stalls()).fields_grouping("events", ["key"])
+    statistics = complete_topology(count_below(builder, "stalls")).statistics
+    assert statistics.late == 0
+    assert sum(count for _, count in written()) == 140
 
 
 class Chained(StatefulBolt):
@@ -542,7 +578,7 @@ def expected_chats(rows):
 @SLOW
 @pytest.mark.parametrize("keys", [2, 30])
 @pytest.mark.parametrize("fault", ["kills", "disk", "deploys", "rebalances"])
-def test_results_are_exact_through_failing_calls_and(fault, keys):
+def test_results_are_exact_through_failing_calls_and_faults(fault, keys):
     dice = Random(f"{fault}{keys}")
     troubles = [""] * 18 + ["once", "bad"]
     rows = [(dice.randrange(keys), at, dice.random() * keys / 30, dice.choice(troubles)) for at in range(150)]
