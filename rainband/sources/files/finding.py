@@ -127,6 +127,7 @@ class RemoteFiles:
         self.system = found[0][0]
         self.patterns = [pattern for _, pattern in found]
         self.are_whole = has_buckets(self.system)
+        self.is_s3 = self.are_whole and "s3" in self.system.protocol
 
     def matching(self, followed: bool = False) -> list[Entry]:
         return [entry for entry in self.by_path().values() if entry.size]
@@ -143,14 +144,22 @@ class RemoteFiles:
         return {entry.path: entry for entry in in_order(entries) if entry.size or not entry.path.endswith("/")}
 
     def is_deleted(self, path: str, pattern: str) -> bool:
-        with suppress(FileNotFoundError):
-            if self.system.info(path)["type"] == "file":
-                return False
         # In an object store, a folder disappears with its last file.
         root = pattern.partition("/")[0] if self.are_whole else _root_of(pattern, path)
-        if not self.system.exists(root):
-            raise OSError(ROOT_MISSING.format(root))
-        return True
+        try:
+            with suppress(FileNotFoundError):
+                if self.system.info(path)["type"] == "file":
+                    return False
+            if self.system.exists(root):
+                return True
+        except PermissionError:
+            if not self.is_s3:
+                raise
+        if self.is_s3:  # a policy for one prefix forbids those questions, but allows a listing below the prefix
+            folder, _, name = path.rpartition("/")
+            with suppress(FileNotFoundError):  # the bucket is missing
+                return path not in self.system.find(folder, prefix=name)
+        raise OSError(ROOT_MISSING.format(root))
 
     def changed_at(self, entry: Entry) -> float:
         """It takes a request. 0 if the file system cannot tell."""
@@ -173,13 +182,24 @@ class RemoteFiles:
         return file
 
     def _listed(self, pattern: str) -> dict[str, Any]:
+        wildcard = re.search(r"\*" if "://" in pattern else r"[*?[]", pattern)
+
+        def find() -> Any:
+            if wildcard:
+                return self.system.glob(pattern, detail=True)
+            info = self.system.info(pattern)
+            return {pattern: info} if info["type"] == "file" else self.system.find(pattern, detail=True)
+
         try:
-            if re.search(r"\*" if "://" in pattern else r"[*?[]", pattern):
-                found = self.system.glob(pattern, detail=True)
-            elif (info := self.system.info(pattern))["type"] == "file":
-                return {pattern: info}
-            else:
-                found = self.system.find(pattern, detail=True)
+            try:
+                found = find()
+            except PermissionError:
+                if not self.is_s3:
+                    raise
+                # s3fs first asks for an object with the name of the folder, which a policy for its contents forbids.
+                # It does not once it has listed the folder, and that listing raises FileNotFoundError if it is empty.
+                self.system.ls(pattern[: wildcard.start()].rpartition("/")[0] if wildcard else pattern)
+                found = find()
         except FileNotFoundError:
             return {}
         named = set(pattern.split("/"))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import suppress
 from importlib import import_module
+from inspect import signature
 from typing import IO, Any
 from urllib.parse import unquote
 
@@ -13,6 +14,9 @@ from rainband.formats.fields import BadRecord, Fields, attempt
 from rainband.sources.files.text import BLOCK_BYTES, SHOWN
 
 ROWS_MAX = 65_536
+DECODED_BYTES_MAX = 8 * BLOCK_BYTES  # of a batch in which every value is as long as the longest known one
+SAMPLED_ROWS = 64
+SAMPLED_INDEXES = 1024
 
 
 class ParquetRows:
@@ -47,11 +51,46 @@ class ParquetRows:
             if at + group.num_rows <= first:
                 at += group.num_rows
                 continue
-            size = max(1, min(ROWS_MAX, group.num_rows * BLOCK_BYTES // max(group.total_byte_size, 1)))
-            for batch in self._group(number, size):
+            for batch in self._group(number, self._batch_rows(number)):
                 if at + len(batch) > first:
                     yield self._completed(batch, at)[max(0, first - at) :]
                 at += len(batch)
+
+    def _batch_rows(self, number: int) -> int:
+        """How many rows of a group to decode at once. Its encoded size is not enough: it has repeated values once."""
+        group = self.file.metadata.row_group(number)
+        size = max(1, min(ROWS_MAX, group.num_rows * BLOCK_BYTES // max(group.total_byte_size, 1)))
+        decoded_bytes = 0
+        for index in range(group.num_columns):
+            chunk, column = group.column(index), self.file.schema.column(index)
+            if not any(f"{column.path}.".startswith(f"{name}.") for name in self.columns):
+                continue
+            width = max(8, column.length or 0)
+            is_small = chunk.num_values * chunk.total_uncompressed_size < BLOCK_BYTES  # even if all is one value
+            if column.physical_type == "BYTE_ARRAY" and not is_small:
+                width += self._longest_repeated_value(number, index, size)
+            decoded_bytes += chunk.num_values * width
+        return int(max(1, min(size, group.num_rows * DECODED_BYTES_MAX // max(decoded_bytes, 1))))
+
+    def _longest_repeated_value(self, number: int, index: int, rows_max: int) -> int:
+        """The most bytes of a value in the dictionary of a column, or among its first values if they share prefixes."""
+        chunk = self.file.metadata.row_group(number).column(index)
+        if any(encoding.endswith("DICTIONARY") for encoding in chunk.encodings):
+            options: dict[str, Any] = {"read_dictionary": [chunk.path_in_schema]}
+            if "arrow_extensions_enabled" in signature(type(self.file)).parameters:
+                options["arrow_extensions_enabled"] = False  # or JSON would not be read as a dictionary
+            file = parquet_file(self.stream, metadata=self.file.metadata, **options)
+            rows = SAMPLED_INDEXES  # the first value brings the whole dictionary along
+        elif "DELTA_BYTE_ARRAY" in chunk.encodings:
+            file, rows = self.file, SAMPLED_ROWS
+        else:
+            return 0
+        # Arrow cannot index the pages that some writers add behind a full dictionary, and real damage shows later.
+        with suppress(OSError, NotImplementedError, ValueError):
+            for batch in file.reader.iter_batches(min(rows, rows_max), [number], [index], use_threads=False):
+                if longest := _longest_value(batch.column(0)):
+                    return longest
+        return 0
 
     def _covers_file(self, index: dict[str, Any]) -> bool:
         """Writers that split or join frames may keep the metadata of another one."""
@@ -82,6 +121,20 @@ class ParquetRows:
         return batch
 
 
+def _longest_value(values: Any) -> int:
+    """The most bytes of a value in an array of text or bytes, which may be nested."""
+    types = import_module("pyarrow").types
+    values = getattr(values, "storage", values)
+    if types.is_struct(values.type):
+        return _longest_value(values.field(0))
+    if types.is_nested(values.type):
+        return _longest_value(values.values)
+    if types.is_dictionary(values.type):
+        return _longest_value(values.dictionary)
+    compute = import_module("pyarrow.compute")
+    return int(compute.max(compute.binary_length(values.cast("large_binary"))).as_py() or 0)
+
+
 def record_at(batch: Any, index: int) -> dict[str, Any] | BadRecord:
     """One row of a batch by its column names."""
     row = batch.slice(index, 1)
@@ -100,11 +153,16 @@ def values_in(path: str) -> dict[str, str | None]:
     return {unquote(name): None if value == "__HIVE_DEFAULT_PARTITION__" else unquote(value) for name, value in pairs}
 
 
-def parquet_file(file: IO[bytes], int96_unit: str = "us", metadata: Any = None) -> Any:
+def parquet_file(file: IO[bytes], int96_unit: str = "us", metadata: Any = None, **options: Any) -> Any:
     try:
         import pyarrow.parquet
     except ImportError:
         raise missing_extra("Parquet", "pyarrow", "parquet") from None
     return pyarrow.parquet.ParquetFile(
-        file, metadata=metadata, buffer_size=1 << 18, pre_buffer=False, coerce_int96_timestamp_unit=int96_unit
+        file,
+        metadata=metadata,
+        buffer_size=1 << 18,
+        pre_buffer=False,
+        coerce_int96_timestamp_unit=int96_unit,
+        **options,
     )

@@ -26,7 +26,7 @@ from rainband.sources.files.parquet import parquet_file, values_in
 from rainband.sources.files.source import TABLES, FileSource, format_of, records_of, with_path
 from rainband.sources.files.standard_input import StandardInput, pipe
 from rainband.sources.files.streams import PIECE, Content
-from rainband.sources.files.text import Layout, TextOptions
+from rainband.sources.files.text import Layout, TextOptions, read_layout
 from rainband.sources.messages import with_metadata
 from rainband.sources.spout import Model, SourceSpout
 
@@ -203,11 +203,20 @@ class FileSpout(SourceSpout[Model]):
                 elif isinstance(format, Avro):
                     names = list(next((each for each in avro_records(file) if isinstance(each, dict)), ()))
                 else:
-                    head = content.read(size := PIECE if isinstance(format, Csv) else JSON_HEAD)
-                    names = _names_in_text(Layout(head, len(head) < size, format, None, self._text))
+                    names = _names_in_text(_layout_of(content, format, self._text))
             except ValueError as error:
                 raise UsageError(f"FileSpout cannot read {path}: {error}") from None
         return [name.strip("_") if name.startswith("__") else name for name in names]  # "__" is reserved
+
+
+def _layout_of(content: Content, format: Format | None, options: TextOptions) -> Layout:
+    pieces = []
+
+    def read_more(size: int) -> bytes:
+        pieces.append(content.read(size))
+        return b"".join(pieces)
+
+    return read_layout(read_more, PIECE if isinstance(format, Csv) else JSON_HEAD, True, format, None, options)[0]
 
 
 def _names_in_text(layout: Layout) -> list[str]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import codecs
 import io
 import os
+import re
 from contextlib import ExitStack, suppress
 from importlib import import_module
 from typing import IO, Any
@@ -20,6 +21,7 @@ MARKS = {
     codecs.BOM_UTF16_BE: "utf-16",
 }
 PIECE = 1 << 16
+OUT_OF_MEMORY = re.compile(r"bad_alloc|not enough memory|insufficient memory")  # as Arrow reports it for its libraries
 HEAD = 8192  # bytes at the beginning, by which a file is recognised
 HOLE_KEPT = 4096  # zeros of a hole that belong to the head, because stored positions have only these in their checksum
 # Bytes that an encoding does not allow become invalid UTF-8, so that only their own record is a dead letter.
@@ -152,6 +154,8 @@ class Content:
 
 def is_damage(error: Exception) -> bool:
     """Whether a parser or decompressor raised this about the bytes, and not a disk or server about itself."""
+    if isinstance(error, MemoryError) or (type(error) is OSError and OUT_OF_MEMORY.search(str(error))):
+        return False
     library = type(error).__module__.partition(".")[0].lstrip("_")
     if type(error) is OSError:
         return error.errno is None

@@ -87,6 +87,36 @@ class Layout:
         return (found if isinstance(found, bytes) else record).decode(errors="replace")
 
 
+def read_layout(
+    read_more: Callable[[int], bytes],
+    size: int,
+    final: bool,
+    format: Format | None,
+    fields: Fields | None,
+    options: TextOptions,
+) -> tuple[Layout, bool]:
+    """Read `size` bytes, or more until a CSV file has shown its whole header and a row. Raises Damaged.
+
+    `read_more(size)` returns everything that has been read so far. The flag tells whether the file has no more now.
+    """
+    head = read_more(size)
+    while True:
+        is_all = len(head) < size
+        layout = Layout(head, final and is_all, format, fields, options)
+        if is_all or not isinstance(layout.format, Csv):
+            return layout, is_all
+        # A short title above a header that is cut off would pass for the header itself.
+        has_long_rest = layout.with_line_feeds(head).rfind(b"\n") < len(head) // 2
+        if layout.sample and not has_long_rest:
+            return layout, False
+        if len(head) > options.bytes_max:
+            if layout.header is not None and layout.start >= len(head):
+                raise Damaged(f"its header is larger than topology.max.value.bytes ({options.bytes_max:,})")
+            return layout, False
+        size = 2 * len(head)
+        head = read_more(len(head))
+
+
 class TextRecords:
     """Reads `content` from `offset`, which is on `line`. `check` is the checksum of the bytes just before it."""
 
@@ -139,12 +169,16 @@ class TextRecords:
         return self.content.file.tell() / size * self.offset / max(self.content.offset, 1)
 
     def _begin(self, final: bool) -> Layout | None:
-        self._fill(PIECE)
+        def read_more(size: int) -> bytes:
+            self._fill(size)
+            return self.buffer
+
+        layout, is_all = read_layout(read_more, PIECE, final, self.format, self.decoder.fields, self.options)
         head = self.buffer
-        layout = Layout(head, final and len(head) < PIECE, self.format, self.decoder.fields, self.options)
         has_record = layout.sample or b"\n" in layout.with_line_feeds(head[layout.start :])
         is_object = isinstance(layout.format, Json) and head.rstrip().endswith(b"}")
-        if not (final or has_record or is_object or len(head) >= PIECE or self.offset):
+        is_long = len(head) >= PIECE and not (is_all and isinstance(layout.format, Csv))
+        if not (final or has_record or is_object or is_long or self.offset):
             return None
         if isinstance(layout.format, Csv):
             sample = [layout.text(record) for record in layout.sample]
