@@ -58,7 +58,10 @@ def to_protobuf(kind: Any, record: dict[str, Any], optional: Collection[str] = (
     if optional and kind.DESCRIPTOR.full_name != STRUCT:
         known = kind.DESCRIPTOR.fields_by_name
         record = {name: value for name, value in record.items() if name in known or name not in optional}
-    return _message(kind, deeply_plain(record), "")
+    message = _message(kind, deeply_plain(record), "")
+    if not message.IsInitialized():  # serializing it would raise an error that is not about values
+        raise ValueError(f"field '{message.FindInitializationErrors()[0]}' is required, but has no value")
+    return message
 
 
 def _message(kind: Any, value: Any, name: str) -> Any:

@@ -242,6 +242,19 @@ def test_a_missing_topic_that_a_row_names_is_an_outage(broker, monkeypatch):
     assert outage_kind_of(caught.value) == SERVICE
 
 
+def test_a_row_for_a_topic_that_collides_with_another_is_a_dead_letter(broker):
+    marks, name = Topic(broker), uuid4().hex
+    broker.create_topic(f"{name}.a", 1)
+    sink = prepared(marks.sink(topic_field="to"))
+    tups = tuples("to", [(f"{name}.a",), (f"{name}_a",)])
+    with pytest.raises(FailTuple) as caught:
+        sink.write(tups, Batch(f"{marks.name}-1"))
+    sink.write(tups[:1], Batch(f"{marks.name}-1"))
+    sink.cleanup()
+    assert list(caught.value.tups) == tups[1:]
+    assert f"beside '{name}.a'" in caught.value.reasons[tups[1]]
+
+
 def test_each_topic_has_its_own_subject_in_the_registry(broker):
     first, second = Topic(broker), Topic(broker)
     schema = {"type": "record", "name": "Row", "fields": [{"name": "n", "type": "int"}]}

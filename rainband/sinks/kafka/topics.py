@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import Any, NamedTuple
 
 from confluent_kafka import KafkaError, KafkaException
@@ -45,6 +46,9 @@ def describe_topics(client: Mapping[str, Any], names: Sequence[str], own_topic: 
                 found[name] = _rules_of(admin, name)
             elif problem.code() == KafkaError.TOPIC_EXCEPTION:
                 found[name] = TopicRules(refusal=f"the topic '{name}': {problem.str()}")
+            elif rival := _colliding_topic(admin, name):
+                why = f"Kafka cannot create it beside '{rival}', because '.' and '_' count as the same"
+                found[name] = TopicRules(refusal=f"the topic '{name}': {why}")
             else:
                 missing = f"the topic '{name}': {problem.str()}"
         if len(found) == len(names):
@@ -52,6 +56,17 @@ def describe_topics(client: Mapping[str, Any], names: Sequence[str], own_topic: 
         admin.poll(0.3)
     kind = UsageError if own_topic in names else TopicUnavailable
     raise kind(missing, "Create it, or check its name and permissions")
+
+
+def _colliding_topic(admin: Any, name: str) -> str:
+    """The existing topic whose name differs from this missing one only in dots and underscores, or ""."""
+    topics = []
+    if "." in name or "_" in name:
+        with suppress(KafkaException):  # the topic then counts as missing
+            topics = list(admin.list_topics(timeout=CONNECT_S).topics)
+    if name in topics:
+        return ""
+    return next((topic for topic in topics if topic.replace(".", "_") == name.replace(".", "_")), "")
 
 
 def _rules_of(admin: Any, topic: str) -> TopicRules:

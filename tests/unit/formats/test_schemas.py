@@ -123,3 +123,12 @@ def test_protobuf_takes_other_spellings():
 def test_protobuf_rejects_what_it_would_lose(row):
     with pytest.raises(ValueError, match="field '"):
         read_back(PROTOBUF, **row)
+
+
+def test_a_row_without_a_required_protobuf_field_is_refused():
+    part = descriptor_pb2.UninterpretedOption.NamePart  # both of its fields are required
+    assert read_back(Protobuf(part), name_part="a", is_extension=False) == {"name_part": "a", "is_extension": False}
+    with pytest.raises(ValueError, match="'is_extension' is required"):
+        read_back(Protobuf(part), name_part="a", is_extension=None)
+    with pytest.raises(ValueError, match=r"'name\[0\].is_extension' is required"):
+        read_back(Protobuf(descriptor_pb2.UninterpretedOption), name=[{"name_part": "a"}])
