@@ -119,7 +119,9 @@ def _options(name: str, kind: type, side: str) -> list[Field]:
             for field in _parameters(format_class):
                 option = FORMAT_OPTIONS.get(field.name, field.name)
                 known = fields.setdefault(option, replace(field, when={f"{OPTION}format": ()}))
-                when = {key: (*formats, format_name) for key, formats in known.when.items()}
+                is_shared = format_name == "json" and side == "source" and option.startswith("registry")
+                names = (format_name, "debezium") if is_shared else (format_name,)
+                when = {key: (*formats, *names) for key, formats in known.when.items()}
                 fields[option] = replace(known, when=when)
     roles = {"", "sink"} if side == "sink" else {"", *[role for role in ("spout", "table") if getattr(connector, role)]}
     for option, (field_kind, role) in OF_SQL.items():

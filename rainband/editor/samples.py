@@ -70,6 +70,9 @@ def read_sample(table: Table, functions: Sequence[Function], secrets: Secrets, r
     """Of a table that a script has opened. Raises NeedsRows or UsageError."""
     spout = _bounded(table, functions, rows_max)
     decoder = TableDecoder(table, spout.table.spout.outputs, functions)
+    if decoder.changes:
+        context = task_context(secrets)
+        decoder.changes.use_registry(spout.table.spout.source_context(context).decoder.format, context)
     parts, bad = [_timed(decoder.no_rows, table)], []
     for blocks in _partitions(spout, secrets, rows_max):
         rows, errors = decoder.decode(blocks)

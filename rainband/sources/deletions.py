@@ -19,12 +19,14 @@ class Tombstone(NamedTuple):
 class Deletions:
     """A row is a deletion if its `op_field` marks it as one, or if all its `value_fields` are None or a `Tombstone`.
 
-    `advice` explains what to change if the spout does not emit its deletions.
+    `advice` explains what to change if the spout does not emit its deletions. `format` is that of its messages, if it
+    has a schema registry, which keys may use too.
     """
 
     op_field: str = ""
     value_fields: tuple[str, ...] = ()
     advice: str = ""
+    format: Any = None
 
     def kind_of(self, field: Callable[[str], Any]) -> str:
         """Return DELETE, TRUNCATE or ''. `field(name)` returns a value from the row, and raises if it is missing."""

@@ -68,7 +68,9 @@ def spout_of(table: Table) -> Any:
     model = model_of(columns, untyped, required=connector.has_schema) if columns else None
     options = {connector.named: table.name, **connector.defaults, **table.options, "of": model}
     if is_debezium(table):
-        options["format"] = "json"
+        if "avro" in options["format"].lower() and not options.keys() & {"registry", "registry_secret"}:
+            raise UsageError("Debezium's Avro events need a schema registry", "Add registry = 'URL' to its WITH")
+        options["format"] = "json"  # `Changes` parses the events, and takes only the registry from this format
     if table.connector == "kafka" and isinstance(given := options.get("settings", {}), dict):
         options["settings"] = {"fetch.min.bytes": 65_536, "fetch.wait.max.ms": poll_ms(table), **given}
     return _made(kind, table, options)

@@ -8,9 +8,12 @@ REWRITES = {
     r"Name the fields with outputs=\[\.\.\.\] or of=Model": "List its columns in CREATE TABLE",
     r", or give the field a default with of=": "",
     r"event_time is (?=-?\d)": "it is ",
-    r"Say how to read it, for example event_time=EventTime\(.(.+?)., unit=.*\)": (
-        r"Declare it as BIGINT, and add a column such as moment AS epoch_ms(\1)"
-    ),
+    **{
+        rf"Say how to read it, for example event_time=EventTime\(.(.+?)., unit=.{unit}.\)": (
+            rf"Declare it as BIGINT, and add a column such as moment AS {function}(\1)"
+        )
+        for unit, function in {"ms": "epoch_ms", "us": "make_timestamp", "ns": "make_timestamp_ns"}.items()
+    },
     # Only CSV has options for times, so the fix that suits every format comes first.
     r"(?:Name it, for example|Say which) with (format=Csv.*), or with EventTime\(.*\)(?: or unit=)?": (
         r"Declare it as TEXT, and add a column such as moment AS strptime(text, '%d/%m/%Y %H:%M'). Or read CSV with \1"

@@ -11,8 +11,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any
+from uuid import UUID
 
-from rainband import InvalidTopology, Spout, StatefulBolt, TopologyContext, Tuple
+from rainband import InvalidTopology, RetryLater, Spout, StatefulBolt, TopologyContext, Tuple
+from rainband.formats.registered import is_framed, registered_parser
 from rainband.sources import Deletions, SourceSpout
 from rainband.sources.deletions import TRUNCATE, Tombstone
 from rainband.streams.assembly import Assembled
@@ -143,6 +145,7 @@ class TableSteps(PlainSteps):
         first = without_filters(self.program.first)
         self.finding = Chain(replace(self.program, first=first), lambda row, **_: self.found.append(row[0]))
         self.key_field = key_field_of(first)
+        self.parse_key = self.deletions.format and registered_parser(self.deletions.format, context)
 
     def execute(self, tup: Tuple) -> None:
         kind = self.deletions.kind_of(tup.__getitem__)
@@ -182,7 +185,30 @@ class TableSteps(PlainSteps):
             with suppress(Exception):  # or else they need the value, which it lacks
                 if keys := self.computed_keys(Tuple.of(values, tup.fields, tup.component, tup.stream, tup.time)):
                     return keys
-        return [] if message_key is None else list(meanings_of(message_key, self.key_field))
+        if message_key is None:
+            return []
+        if self.parse_key and is_framed(message_key):
+            return [message_key, *self.registered_keys(tup, message_key)]
+        return list(meanings_of(message_key, self.key_field))
+
+    def registered_keys(self, tup: Tuple, message_key: bytes) -> list[Any]:
+        """The keys that a key in a registry's format stands for. If there are none, the tombstone is a dead letter."""
+        try:
+            parsed = self.parse_key(message_key)
+        except ConnectionError as error:  # other rows succeed meanwhile, so it would count as the fault of this one
+            raise RetryLater(message=str(error)) from None
+        except ValueError as error:
+            reason = f"the key of this tombstone cannot be decoded, so the old row may stay: {error}"
+            self.context.dead_letter(tup.values, reason, fields=tup.fields, component=tup.component)
+            return []
+        if isinstance(parsed, dict) and not self.key_field:  # the steps decide on the order of its fields
+            row = Tuple.of([parsed.get(name) for name in tup.fields], tup.fields, tup.component, tup.stream, tup.time)
+            with suppress(Exception):  # or else they need the value, which it lacks
+                if keys := [key for key in self.computed_keys(row) if not (isinstance(key, tuple) and None in key)]:
+                    return keys
+        if not (keys := list(meanings_of_parsed(parsed, self.key_field))):
+            self.context.dead_letter(tup.values, NO_KEY, fields=tup.fields, component=tup.component)
+        return keys
 
     def computed_keys(self, tup: Tuple) -> list[Any]:
         self.found.clear()
@@ -247,3 +273,22 @@ def meanings_of(message_key: bytes, field: str) -> Iterator[Any]:
         parts = parsed if isinstance(parsed, list) else [parsed]
         if parts and all(isinstance(part, str | int | float) and part == part for part in parts):
             yield parts[0] if len(parts) == 1 else tuple(parts)
+
+
+def meanings_of_parsed(parsed: Any, field: str) -> Iterator[Any]:
+    """The keys that a decoded key may stand for. A model may have turned a single value into text, or the reverse."""
+    if isinstance(parsed, dict):
+        parsed = [parsed[field]] if field in parsed else list(parsed.values())
+    parts = parsed if isinstance(parsed, list) else [parsed]
+    if not parts or any(part is None or isinstance(part, dict | list) for part in parts):
+        return
+    if len(parts) > 1:
+        yield tuple(parts)
+        return
+    yield parts[0]
+    if isinstance(parts[0], int | UUID):
+        yield str(parts[0])
+    elif isinstance(parts[0], str):
+        for kind in (int, UUID):
+            with suppress(ValueError):
+                yield kind(parts[0])

@@ -67,6 +67,7 @@ class KafkaSpout(SourceSpout[Model]):
     __tombstones = False
     __marks_tombstones = False
     __group = ""
+    __registry_format: Format | None = None
     __end: End | None = None
     __source_class = KafkaSource
 
@@ -107,6 +108,7 @@ class KafkaSpout(SourceSpout[Model]):
             check_for_messages(format)
         if uses_registry(format):
             self.blocking = True
+            self.__registry_format = format
         if metadata:
             self.outputs = with_metadata("KafkaSpout", self.outputs, metadata, METADATA)
 
@@ -141,7 +143,7 @@ class KafkaSpout(SourceSpout[Model]):
             spout.__tombstones = spout.__marks_tombstones = True
         advice = 'its KafkaSpout has other readers too, so pass it tombstones=True and metadata=["key"]'
         emits_them = is_only_reader or (self.__tombstones and "key" in self.__metadata)
-        return spout, Deletions(value_fields=fields, advice="" if emits_them else advice)
+        return spout, Deletions(value_fields=fields, advice="" if emits_them else advice, format=self.__registry_format)
 
     def source_context(self, task: TopologyContext, without: Collection[str] = ()) -> SourceContext:
         context = super().source_context(task, [*without, *self.__metadata])

@@ -1,8 +1,9 @@
-"""Decodes the values in Debezium's JSON events, where times are numbers and decimals are bytes."""
+"""Decodes the values in Debezium's events, where times are numbers and decimals are bytes."""
 
 from __future__ import annotations
 
 import json
+import math
 import re
 from base64 import b64decode
 from collections.abc import Mapping
@@ -14,7 +15,7 @@ import msgspec
 import pyarrow as pa
 
 from rainband.formats.plain import EPOCH
-from rainband.sql.running.tables import EXACT
+from rainband.sql.running.tables import EXACT, INFINITY, MINUS_INFINITY
 
 # Nanoseconds per unit, by the last part of the name that a schema gives the type.
 MOMENTS = {"Date": 86_400 * 10**9, "Timestamp": 10**6, "MicroTimestamp": 1000, "NanoTimestamp": 1}
@@ -23,6 +24,14 @@ SPANS = {**TIMES, "MicroDuration": 1000, "NanoDuration": 1}
 WITHOUT_SCHEMA = {"DATE": "Date", "INTERVAL": "MicroDuration"}  # the units of other types depend on their precision
 NUMERIC = re.compile(r"[A-Z]*INT(EGER)?|DOUBLE|FLOAT|DECIMAL\(.*\)")
 ISO_INTERVAL = re.compile(r"P(-?\d+)Y(-?\d+)M(-?\d+)DT(-?\d+)H(-?\d+)M(-?[\d.]+)S")
+NOT_PLAIN = (dict, list, Decimal)
+# PostgreSQL's infinities. Before a fix in Debezium, the positive date lay one day before the negative one.
+INFINITE_MOMENTS = {9223372036825200000: INFINITY, 2**63 - 1: INFINITY}
+INFINITE_MOMENTS |= {-9223372036832400000: MINUS_INFINITY, -(2**63): MINUS_INFINITY}
+INFINITE_DAYS = {-2147472692: INFINITY, 2146033979: INFINITY, -2147472691: MINUS_INFINITY}
+INFINITE_NUMBERS = {"POSITIVE_INFINITY": math.inf, "NEGATIVE_INFINITY": -math.inf}
+MICROSECONDS_MIN = 10**14  # as milliseconds, this would be after the year 5000
+NANOSECONDS_MIN = 10**17
 
 
 def decode_value(value: Any, schema: Mapping[str, Any] | None, column_type: str) -> Any:
@@ -30,8 +39,14 @@ def decode_value(value: Any, schema: Mapping[str, Any] | None, column_type: str)
     logical = str(schema.get("name")).rpartition(".")[2] if schema else WITHOUT_SCHEMA.get(column_type, "")
     if isinstance(value, list) and column_type.endswith("]"):
         return [decode_value(item, schema and schema.get("items"), column_type.rpartition("[")[0]) for item in value]
-    if type(value) in (int, float):
-        return _of_number(value, logical, column_type)
+    if type(value) is Decimal and logical not in SPANS and column_type.startswith(("DECIMAL", "VARCHAR")):
+        return value
+    if column_type in ("JSON", "VARCHAR") and logical != "VariableScaleDecimal" and isinstance(value, NOT_PLAIN):
+        return _with_exact_numbers(value)
+    if type(value) in (int, float, Decimal):
+        if schema is None and column_type.startswith("TIMESTAMP") and value not in INFINITE_MOMENTS:
+            raise ValueError(_describe_unknown_unit(value))
+        return _of_number(float(value) if type(value) is Decimal else value, logical, column_type)
     if isinstance(value, dict) and logical == "VariableScaleDecimal":
         return _decimal(value.get("value", ""), value.get("scale", 0))
     if not isinstance(value, str):
@@ -40,6 +55,10 @@ def decode_value(value: Any, schema: Mapping[str, Any] | None, column_type: str)
         return _decimal(value, schema.get("parameters", {}).get("scale", 0))
     if logical == "Bits" and NUMERIC.fullmatch(column_type):
         return int.from_bytes(b64decode(value), "little")
+    if column_type == "BLOB":  # a deletion passes no other decoder
+        return b64decode(value, validate=True)
+    if column_type in ("DOUBLE", "FLOAT"):
+        return INFINITE_NUMBERS.get(value, value)
     if logical == "Json" and column_type == "JSON" and not value.startswith(("{", "[")):
         return msgspec.Raw(msgspec.json.encode(json.loads(value)))  # or 3 would be taken for the string "3"
     if column_type == "INTERVAL" and (parts := ISO_INTERVAL.fullmatch(value)):
@@ -49,7 +68,40 @@ def decode_value(value: Any, schema: Mapping[str, Any] | None, column_type: str)
     return value.removesuffix("Z") if column_type == "DATE" else value
 
 
+def has_infinite_time(value: Any) -> bool:
+    """Whether a decoded value is an infinite time or date, or an array with one."""
+    if type(value) is list:
+        return any(map(has_infinite_time, value))
+    return type(value) is str and value in (INFINITY, MINUS_INFINITY)
+
+
+def _with_exact_numbers(value: Any) -> Any:
+    """In JSON text, a Decimal would get quotes."""
+    if isinstance(value, dict):
+        return {name: _with_exact_numbers(item) for name, item in value.items()}
+    if isinstance(value, list):
+        return [_with_exact_numbers(item) for item in value]
+    return msgspec.Raw(str(value)) if type(value) is Decimal else value
+
+
+def _describe_unknown_unit(number: Any) -> str:
+    if abs(number) >= NANOSECONDS_MIN:
+        formula = "make_timestamp_ns(COLUMN) for nanoseconds"
+    elif abs(number) >= MICROSECONDS_MIN:
+        formula = "make_timestamp(COLUMN) for microseconds"
+    else:
+        formula = "make_timestamp(COLUMN) for microseconds, or epoch_ms(COLUMN) for milliseconds"
+    return (
+        f"the event has no schema, so the unit of {number} is unknown. Set value.converter.schemas.enable=true in "
+        f"Kafka Connect. Or declare the column as BIGINT, and add one such as moment AS {formula}"
+    )
+
+
 def _of_number(number: float, logical: str, column_type: str) -> Any:
+    if (logical in MOMENTS or column_type.startswith("TIMESTAMP")) and not NUMERIC.fullmatch(column_type):
+        infinities: Mapping[Any, str] = INFINITE_DAYS if logical == "Date" else INFINITE_MOMENTS
+        if number in infinities:
+            return infinities[number]
     unit_ns = MOMENTS.get(logical) or SPANS.get(logical)
     if unit_ns is None or NUMERIC.fullmatch(column_type):
         return number

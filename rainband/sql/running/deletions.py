@@ -13,12 +13,17 @@ from uuid import UUID
 
 from msgspec import UNSET
 
+from rainband import TopologyContext
 from rainband.formats import Decoder, Fields, Json
 from rainband.formats.fields import plain_name
+from rainband.formats.kinds import uses_registry
+from rainband.formats.registered import is_framed, registered_parser
+from rainband.formats.registry import Codec
 from rainband.sources import Block
 from rainband.sql.connectors import gives_changes, is_debezium, model_of, reads_log
 from rainband.sql.plan import MAY_HIDE_KEY, TRUNCATE, Table, unchanged_bits
-from rainband.sql.running.debezium_values import decode_value
+from rainband.sql.running.connect_messages import connect_avro_parser, parse_json
+from rainband.sql.running.debezium_values import decode_value, has_infinite_time
 from rainband.sql.running.key_order import KeyOwners
 from rainband.sql.syntax import columns_in, parse, spelling
 
@@ -29,6 +34,7 @@ MARKS = {UNAVAILABLE, b64encode(_BYTES).decode(), urlsafe_b64encode(_BYTES).deco
 MARKS |= {str(UUID(bytes=md5(_BYTES, usedforsecurity=False).digest(), version=3))}
 MARKS |= {json.dumps({UNAVAILABLE: UNAVAILABLE}, separators=(",", ":"))}
 LEFT_OUT = "its source has not sent the unchanged value of {}; in PostgreSQL, set REPLICA IDENTITY FULL"
+NEEDS_REGISTRY = "it seems to use a schema registry: add registry = 'URL' to the table's options"
 DROPPED_MAX = 100_000
 
 
@@ -57,6 +63,13 @@ class Changes:
         self.key_columns = [name for name in table.stored if name in needed]  # also those that a key is computed from
         self.dropped: set[str] = set()
         self.owners = KeyOwners() if reads_log(table) else None
+        self.times = {plain_name(field) for field, kind in types.items() if kind.startswith(("TIMESTAMP", "DATE"))}
+        self.parse_registered: Codec | None = None
+
+    def use_registry(self, format: Any, context: TopologyContext) -> None:
+        """Parse keys and events with the schema registry of the source's format, if it has one."""
+        if uses_registry(format):
+            self.parse_registered = registered_parser(format, context, connect_avro_parser, parse_json)
 
     def rows(self, block: Block) -> list[Any]:
         """For each record its row, a list of rows, its error, or None."""
@@ -121,7 +134,7 @@ class Changes:
         found: list[Mapping[str, Any]] = []
         with suppress(ValueError, TypeError, ArithmeticError, AttributeError, LookupError):
             if self.is_debezium:
-                event, schema = _unwrapped(json.loads(record))
+                event, schema = _unwrapped(self._parse(record))
                 parts = ["before", "after"] if event["op"] == "u" else ["after"] * (event["op"] in ("c", "r"))
                 found = [self._converted(event[part], _own(schema, part)) for part in parts if event.get(part)]
             elif isinstance(row := decode_key(), tuple):
@@ -138,20 +151,43 @@ class Changes:
         names, parsed = [dict(self.table.renamed).get(name, name) for name in self.table.key], None
         if key is None:
             raise ValueError("this tombstone has no key")
+        is_binary = len(names) == 1 and self.table.columns[self.table.key[0]] == "BLOB"
+        if self.parse_registered and is_framed(key):
+            try:
+                return self._registered_key(self.parse_registered(key), names)
+            except ValueError as error:
+                if not is_binary:  # plain bytes may start with a zero too
+                    raise ValueError(f"the key of this tombstone, {key!r:.80}, cannot be decoded: {error}") from None
         with suppress(ValueError):
-            parsed = json.loads(key)
+            parsed = parse_json(key)
         if isinstance(parsed, dict):
             values, schema = _unwrapped(parsed)
             if isinstance(values, dict) and all(spelling(name, values) for name in names):
                 return self._converted(values, schema)
         if len(names) == 1:
-            return {names[0]: key if self.table.columns[self.table.key[0]] == "BLOB" else key.decode()}
+            return {names[0]: key if is_binary else key.decode()}
         if not isinstance(parsed, list) or len(parsed) != len(names):
             raise ValueError(f"the key of this tombstone, {key!r:.80}, is not a JSON array of {', '.join(names)}")
         return dict(zip(names, parsed, strict=True))
 
+    def _registered_key(self, parsed: Any, names: Sequence[str]) -> Mapping[str, Any]:
+        """A record has the columns of the key by name. A single value needs no name."""
+        values, schema = _unwrapped(parsed) if isinstance(parsed, dict) else (parsed, {})
+        if len(names) == 1 and not isinstance(values, dict):
+            return self._converted({names[0]: values}, {"fields": [{**schema, "field": names[0]}]})
+        if not isinstance(values, dict) or not all(spelling(name, values) for name in names):
+            raise ValueError(f"{values!r:.80} lacks a column of the PRIMARY KEY ({', '.join(names)})")
+        return self._converted(values, schema)
+
+    def _parse(self, data: Any) -> Any:
+        if not is_framed(data):
+            return parse_json(data)
+        if self.parse_registered is None:
+            raise ValueError(NEEDS_REGISTRY)
+        return self.parse_registered(data)
+
     def _event(self, record: Any, metadata: Any) -> Any:
-        if not record.strip() or (parsed := json.loads(record)) is None:
+        if not record.strip() or (parsed := self._parse(record)) is None:
             return None
         event, schema = _unwrapped(parsed) if isinstance(parsed, dict) else (parsed, {})
         op = event.get("op") if isinstance(event, dict) else ""
@@ -175,10 +211,14 @@ class Changes:
         for value in values.values():
             if isinstance(value, ValueError):
                 return value
-        (row,) = self.decoder.mappings([values])
+        infinite = {name: value for name, value in values.items() if has_infinite_time(value)}
+        infinite = {name: value for name, value in infinite.items() if plain_name(name) in self.times}
+        (row,) = self.decoder.mappings([values | dict.fromkeys(infinite)])  # which has only the types of Python
         if not isinstance(row, tuple):
             return row
         named = dict(zip(self.columns, row, strict=True))
+        for name, value in infinite.items():
+            named |= {field: value for field in named if plain_name(field) == plain_name(name)}
         row = tuple([UNSET if unset and plain_name(name) in unset else named.get(name) for name in self.fields])
         # Debezium itself splits an update only if it changes the database's key, which may not be the declared one.
         old = self._key_of(before)
@@ -191,7 +231,7 @@ class Changes:
         """Whether the key of Kafka's message has all columns of the declared one."""
         with suppress(ValueError, TypeError, AttributeError):
             if self.table.connector == "kafka":
-                return None not in self._key_of(_unwrapped(json.loads(metadata()["key"]))[0]).values()
+                return None not in self._key_of(_unwrapped(self._parse(metadata()["key"]))[0]).values()
         return False
 
     def _key_of(self, values: Mapping[str, Any], more: Sequence[str] = ()) -> dict[str, Any]:

@@ -228,6 +228,7 @@ class TableSource(Source):
         self.inner.context = replace(context, task=_for_single_records(context.task), decoder=decoder)
         self.inner.start(self.inner.context)
         if changes := self.decoder.changes:
+            changes.use_registry(decoder.format, context.task)
             kinds = {field: self.table.columns[name] for field, name in changes.columns.items()}
             typed = [name for name in decoder.fields.names if changes.columns.get(name) in changes.key_columns]
             loose = {name: kinds[name] if name in typed else "JSON" for name in decoder.fields.names}

@@ -28,6 +28,7 @@ SLICED_ROWS = 1000
 HASHED_SINGLY = 50  # so few values are hashed sooner than their duplicates are found
 EXACT = Context(prec=80, rounding=ROUND_HALF_UP)
 UNFIT = (pa.ArrowException, ValueError, TypeError, ArithmeticError)
+INFINITY, MINUS_INFINITY = "infinity", "-infinity"  # as times and dates, which Python cannot represent
 LARGER_SCALE = "Give it a larger scale, or the type TEXT"
 ROUNDED = "values of the column {} have more decimals than its type {}, and were rounded. " + LARGER_SCALE
 
@@ -192,6 +193,9 @@ def _plain(value: Any, kind: Any, form: JsonForm) -> Any:
         return [(_plain(key, keys, form), _plain(item, items, form)) for key, item in dict(value).items()]
     if kind.id == "decimal":
         return EXACT.quantize(Decimal(str(value)), Decimal(1).scaleb(-dict(kind.children)["scale"]))
+    if kind.id.startswith(("timestamp", "date")) and isinstance(value, str) and value in (INFINITY, MINUS_INFINITY):
+        greatest = 2**31 - 1 if kind.id == "date" else 2**63 - 1  # which DuckDB takes for infinity
+        return greatest if value == INFINITY else -greatest
     if kind.id.startswith("timestamp") and not isinstance(value, datetime):
         return datetime.fromisoformat(value) if isinstance(value, str) else datetime.fromtimestamp(value, UTC)
     if kind.id == "interval" and not isinstance(value, timedelta | pa.MonthDayNano):

@@ -1,0 +1,110 @@
+"""Parses bytes in whichever schema their frame names in a registry: Avro, JSON Schema or Protobuf.
+
+Keys of Kafka messages need this, because the format of a spout only describes the values.
+"""
+
+from __future__ import annotations
+
+import io
+import json
+from base64 import b64decode
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from functools import cache, partial
+from importlib import import_module
+from typing import Any
+
+from rainband import TopologyContext
+from rainband.formats.avro_schema import fastavro
+from rainband.formats.kinds import Avro, Json, Protobuf
+from rainband.formats.protobuf_values import of_protobuf
+from rainband.formats.registry import Codec, Registry
+from rainband.formats.schemas import FRAME, _read_avro, _references
+
+
+def is_framed(data: object) -> bool:
+    """Whether this starts like a key or a value that was written with a schema registry."""
+    return isinstance(data, bytes) and len(data) >= FRAME and data[0] == 0
+
+
+def avro_parser(schemas: Sequence[Any]) -> Codec:
+    """Return the parser for the last of `schemas`, which may refer to the others."""
+    if schemas[-1] in ("bytes", {"type": "bytes"}):  # serializers write those without a length
+        return bytes
+    named: dict[str, Any] = {}
+    parsed = [fastavro().parse_schema(schema, named) for schema in schemas]
+    return partial(_read_avro, schema=parsed[-1])
+
+
+def registered_parser(
+    format: Avro | Json | Protobuf,
+    context: TopologyContext | None,
+    make_avro_parser: Callable[[Sequence[Any]], Codec] = avro_parser,
+    parse_json: Codec = json.loads,
+) -> Codec:
+    """Return a function that parses framed bytes with the registry of `format`.
+
+    It raises ValueError for bytes that it cannot parse, and ConnectionError while the registry is unavailable.
+    """
+
+    def make(client: Any) -> Codec:
+        @cache
+        def parser_of(schema_id: int) -> Codec:
+            schema = client.get_schema(schema_id)
+            if schema.schema_type == "JSON":
+                return parse_json
+            if schema.schema_type == "PROTOBUF":
+                client.clear_caches()  # or it would return the source text again
+                return _protobuf_parser(client, client.get_schema(schema_id, fmt="serialized"))
+            return make_avro_parser([json.loads(text) for text in (*_references(client, schema), schema.schema_str)])
+
+        return lambda data: parser_of(int.from_bytes(data[1:FRAME]))(data[FRAME:])
+
+    return Registry(format, context).codec(make)
+
+
+def _protobuf_parser(client: Any, schema: Any) -> Codec:
+    pool = import_module("google.protobuf.descriptor_pool").DescriptorPool()
+    file = _add_file(client, pool, schema, "key.proto")
+    class_of = import_module("google.protobuf.message_factory").GetMessageClass
+
+    def parse(data: bytes) -> Any:
+        stream = io.BytesIO(data)
+        path = [_read_index(stream) for _ in range(_read_index(stream))]  # to the message type within the file
+        names = [file.package] if file.package else []
+        types = file.message_type
+        for index in path or [0]:
+            names.append(types[index].name)
+            types = types[index].nested_type
+        return of_protobuf(class_of(pool.FindMessageTypeByName(".".join(names))).FromString(stream.read()))
+
+    return parse
+
+
+def _read_index(stream: io.BytesIO) -> int:
+    """Read a zigzag varint that is not negative."""
+    number = shift = 0
+    while (byte := stream.read(1)[0]) & 0x80:
+        number |= (byte & 0x7F) << shift
+        shift += 7
+    return (number | byte << shift) >> 1
+
+
+def _add_file(client: Any, pool: Any, schema: Any, name: str) -> Any:
+    """Add a registered file and its imports to the pool, and return its description."""
+    file = import_module("google.protobuf.descriptor_pb2").FileDescriptorProto.FromString(b64decode(schema.schema_str))
+    file.name = name
+    references = {reference.name: reference for reference in schema.references or ()}
+    for imported in file.dependency:
+        with suppress(KeyError):
+            pool.FindFileByName(imported)
+            continue
+        if imported.startswith("google/protobuf/"):  # the registry has those built in
+            module = import_module(imported.removesuffix(".proto").replace("/", ".") + "_pb2")
+            pool.AddSerializedFile(module.DESCRIPTOR.serialized_pb)
+        else:
+            reference = references[imported]
+            version = client.get_version(reference.subject, reference.version, True, "serialized")
+            _add_file(client, pool, version.schema, imported)
+    pool.Add(file)
+    return file
