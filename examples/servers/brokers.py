@@ -1,7 +1,8 @@
-"""Redis, RabbitMQ and Mosquitto of one's own."""
+"""Redis, RabbitMQ, Mosquitto and NATS of one's own."""
 
 from __future__ import annotations
 
+import json
 import signal
 import subprocess
 import time
@@ -76,3 +77,32 @@ class RabbitMq(Daemon):
         super().close()
         self.mapper.kill()
         self.mapper.wait()
+
+
+class Nats(Daemon):
+    """JetStream, with one port for both URLs. `settings` take effect at the next `start` or `reload`."""
+
+    def __init__(self) -> None:
+        super().__init__("nats", program("nats-server", "nats-server"))
+        self.tls_port = self.port
+        self.tls_url = self.url.replace("nats://", "tls://")
+        self.settings: dict[str, object] = {
+            "listen": f"127.0.0.1:{self.port}",
+            "jetstream": {"store_dir": "data"},
+            "max_payload": MESSAGE_BYTES_MAX,
+            "authorization": {"user": "rainband", "password": PASSWORD},
+            "tls": {"cert_file": self.cert, "key_file": self.key, "timeout": 10},
+            "allow_non_tls": True,
+        }
+        self.argv += ["--config", self.configure()]
+
+    def start(self) -> None:
+        self._write_settings()
+        super().start()
+
+    def reload(self) -> None:
+        self._write_settings()
+        self.process.send_signal(signal.SIGHUP)
+
+    def _write_settings(self) -> None:
+        self.configure(*[f"{name}: {json.dumps(value)}" for name, value in self.settings.items()])

@@ -39,7 +39,7 @@ class Rejection(NamedTuple):
         if not isinstance(error, dict):
             return cls(status, "error", str(error)[:300])
         reasons = []
-        cause = error
+        cause: Any = error
         while cause:
             reasons.append(str(cause.get("reason"))[:300])
             cause = cause.get("caused_by")

@@ -13,7 +13,7 @@ GROUPS = {
     "Files": ("file", "iceberg", "delta"),
     "Databases": ("postgres-changes", "mysql-changes", "postgres", "sqlite", "sql", "mongodb", "redis"),
     "Search": ("opensearch", "elasticsearch"),
-    "Topics and queues": ("kafka", "kinesis", "rabbitmq", "mqtt"),
+    "Topics and queues": ("kafka", "kinesis", "rabbitmq", "mqtt", "nats"),
     "Network": ("webhook", "http", "sse", "websocket", "socket"),
     "Others": (),
 }
@@ -94,6 +94,13 @@ OF_CONNECTORS = {
         "timestamp": Option("Use event time as the message timestamp"),
         "transactional_prefix": Option("Transactional ID prefix", "Needed if the broker restricts these IDs."),
         "partitioner": Option("Partitioner", "`murmur2` matches the partitioning of Java producers."),
+    },
+    "nats": {
+        "subjects": Option("Subjects", "Read only these, such as `orders.eu.>`. Each can have a task of its own."),
+        "start": Option("Begin at", "`earliest`, `latest`, or a time such as `2026-03-01T09:00Z`."),
+        "credentials": Option("Credentials file", "The path of a `.creds` file on the worker hosts."),
+        "metadata": Option("Metadata", "Any of `subject`, `sequence`, `timestamp` and `headers`. "
+                           "Add each as a column too."),
     },
     "opensearch": OF_DATABASES,
     "elasticsearch": OF_DATABASES,

@@ -20,6 +20,7 @@ from rainband.sinks.kinesis import KinesisSink
 from rainband.sinks.lake.sinks import DeltaSink, IcebergSink
 from rainband.sinks.mongodb import MongoSink
 from rainband.sinks.mqtt import MqttSink
+from rainband.sinks.nats import NatsSink
 from rainband.sinks.printing import PrintSink
 from rainband.sinks.rabbit import RabbitSink
 from rainband.sinks.redis import RedisSink
@@ -30,6 +31,6 @@ from rainband.sinks.table_sink import TableSink
 
 __all__ = [
     "CassandraSink", "ClickHouseSink", "DeltaSink", "FileSink", "HttpSink", "IcebergSink", "KafkaSink", "KinesisSink",
-    "MongoSink", "MqttSink", "PrintSink", "RabbitSink", "RedisSink", "SearchSink", "SqlSink", "TableSink",
+    "MongoSink", "MqttSink", "NatsSink", "PrintSink", "RabbitSink", "RedisSink", "SearchSink", "SqlSink", "TableSink",
     "arrow_schema", "arrow_table", "encode_batch", "find_refused",
 ]  # fmt: skip

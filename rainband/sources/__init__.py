@@ -37,6 +37,7 @@ from rainband.sources.kinesis.spout import KinesisSpout
 from rainband.sources.mongodb.spout import MongoChanges
 from rainband.sources.mqtt import MqttSpout
 from rainband.sources.mysql.spout import MySqlChanges
+from rainband.sources.nats import NatsSpout
 from rainband.sources.postgres.spout import PostgresChanges
 from rainband.sources.push import PushSource
 from rainband.sources.rabbit import RabbitSpout
@@ -46,8 +47,29 @@ from rainband.sources.sql import SqlSpout
 from rainband.sources.webhook.spout import WebhookSpout
 
 __all__ = [
-    "Block", "Deletions", "FileSpout", "GeneratedSpout", "IterableSpout", "KafkaSpout", "KinesisSpout", "MongoChanges",
-    "MqttSpout", "MySqlChanges", "PostgresChanges", "PushSource", "RabbitSpout", "Reader", "RedisStreamSpout",
-    "SocketSpout", "Source", "SourceContext", "SourceSpout", "SqlSpout", "SseSpout", "Wakeup", "WebSocketSpout",
+    "Block",
+    "Deletions",
+    "FileSpout",
+    "GeneratedSpout",
+    "IterableSpout",
+    "KafkaSpout",
+    "KinesisSpout",
+    "MongoChanges",
+    "MqttSpout",
+    "MySqlChanges",
+    "NatsSpout",
+    "PostgresChanges",
+    "PushSource",
+    "RabbitSpout",
+    "Reader",
+    "RedisStreamSpout",
+    "SocketSpout",
+    "Source",
+    "SourceContext",
+    "SourceSpout",
+    "SqlSpout",
+    "SseSpout",
+    "Wakeup",
+    "WebSocketSpout",
     "WebhookSpout",
 ]  # fmt: skip

@@ -239,7 +239,7 @@ def _replace(search: SearchConnection, documents: Sequence[Document], version: i
     by_key: dict[tuple[str, str], list[Document]] = {}
     for document in documents:
         by_key.setdefault((document.index_name, document.id), []).append(document)
-    refused = {}
+    refused: dict[Tuple, str] = {}
     histories = list(by_key.values())
     while histories:
         newest = [history.pop() for history in histories]

@@ -4,7 +4,7 @@ import os
 from contextlib import closing, contextmanager
 
 import pytest
-from servers.brokers import Mosquitto, RabbitMq, Redis
+from servers.brokers import Mosquitto, Nats, RabbitMq, Redis
 from servers.cassandra import Cassandra
 from servers.hdfs import MiniHdfs
 from servers.mongodb import MongoDb
@@ -16,6 +16,8 @@ from kit.pages import GUIDE, needs_a_server
 from kit.search import InSearch, MockSearch
 from kit.server_pages import follow, statement_of
 from rainband import LocalCluster
+from rainband.connections.addresses import Address, Server
+from rainband.connections.nats import NATS, NatsConnection
 
 TESTED_WITH_THE_STORES = {"clickhouse"}
 
@@ -65,6 +67,13 @@ def test_redis(tmp_path):
 def test_mqtt(tmp_path):
     with running(Mosquitto) as server:
         follow("mqtt", tmp_path, "mqtt://localhost", server.url)
+
+
+def test_nats(tmp_path):
+    with running(Nats) as server:
+        with closing(NatsConnection(Server(Address("test", NATS, server.url, ""), server.url), "")) as nats:
+            nats.request("STREAM.CREATE.ORDERS", {"name": "ORDERS", "subjects": ["orders.>"]})
+        follow("nats", tmp_path, "nats://localhost:4222", server.url)
 
 
 def test_search(tmp_path):

@@ -6,6 +6,7 @@ import pytest
 
 from kit.column_stores import latest, task, write
 from kit.connectors import QUICK, piped, serving, until
+from kit.logins import SECRET, Login, SinkProbe, check_login
 from kit.search import InSearch, MockSearch, SearchContract
 from kit.sinks import tuples
 from rainband import Batch, LocalCluster, TopologyBuilder, TopologyContext, UsageError
@@ -97,6 +98,23 @@ def test_a_rotated_secret_is_read_after_a_failed_login_over_tls(login):
         assert list(server.indexes["orders"].documents) == ["1", "2"]
         with task(SearchSink("a", url=server.url)) as untrusting, pytest.raises(ConnectionError, match="CERTIFICATE"):
             write(untrusting, "w-1", "id", [(1,)])
+
+
+def test_the_login_contract():
+    with closing(MockSearch()) as server:
+        server.start()
+
+        def arrived():
+            with server.lock:
+                documents = server.indexes["notes"].documents.values() if "notes" in server.indexes else ()
+                return [(document["id"], document["text"]) for document in documents]
+
+        login = Login(
+            secret_for=lambda password: server.url.replace("://", f"://app:{password}@"),
+            set_password=lambda password: server.require_login("app", password),
+            cut=lambda: None,  # the mock closes each connection
+        )
+        check_login(login, SinkProbe(SearchSink("notes", secret=SECRET, key=["id"]), arrived))
 
 
 def test_an_index_equals_its_changes_at_least_once(server):

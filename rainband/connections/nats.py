@@ -1,0 +1,114 @@
+"""A connection to NATS. It uses nats-py only as a transport, and speaks JetStream's JSON API itself."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import threading
+from collections.abc import Collection, Coroutine
+from contextlib import suppress
+from typing import Any
+from urllib.parse import unquote
+
+from rainband import UsageError
+from rainband.connections.addresses import TIMEOUT_S, Server, System
+
+NATS = System("NATS", ("nats", "tls"), "nats", "nats")
+SUBJECT_BYTES_MAX = 1000  # a longer one may exceed the server's limit for a line of its protocol
+CLOSE_S = 1.0
+
+
+def is_valid_subject(subject: object, allows_wildcards: bool = False) -> bool:
+    """The client does not check everything, and the server would take text after a line break for a command."""
+    if not isinstance(subject, str) or not subject.isprintable() or " " in subject:
+        return False
+    tokens = subject.split(".")
+    forbidden = {"", ">"} & set(tokens[:-1]) if allows_wildcards else {"", "*", ">"} & set(tokens)
+    return bool(tokens[-1]) and not forbidden and len(subject.encode()) <= SUBJECT_BYTES_MAX
+
+
+class NatsConnection:
+    """Runs the asynchronous client on a thread, where it answers pings while its task is held back.
+
+    It never reconnects, so that a new connection reads the secret and the files again. Raises ConnectionError.
+    """
+
+    def __init__(self, server: Server, credentials: str) -> None:
+        import nats
+
+        parts = server.parts
+        if parts.query or parts.path.strip("/"):
+            raise UsageError(f"the URL of {server.name} has a path or options", "End it after the port")
+        options: dict[str, Any] = {"tls": server.tls_context()} if server.has_tls else {}
+        if credentials:
+            if not os.path.isfile(credentials):
+                raise UsageError(f"there is no credentials file {credentials}", "Put it on each worker host")
+            options["user_credentials"] = credentials
+        if parts.password:
+            options |= {"user": unquote(parts.username or ""), "password": unquote(parts.password)}
+        elif parts.username:
+            options["token"] = unquote(parts.username)
+        self.server = server
+        self.errors = nats.errors
+        self.last_error: Exception | None = None
+        self.client = nats.NATS()
+        self.loop = asyncio.new_event_loop()
+        self.thread = threading.Thread(target=self.loop.run_forever, name="nats", daemon=True)
+        self.thread.start()
+        connecting = self.client.connect(
+            f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}",
+            name="rainband",
+            connect_timeout=TIMEOUT_S,
+            allow_reconnect=False,
+            max_reconnect_attempts=1,
+            reconnect_time_wait=0,
+            error_cb=self._note_error,
+            **options,
+        )
+        try:
+            self.run(connecting, 3 * TIMEOUT_S)
+        except Exception:
+            self.close()
+            raise
+
+    def run(self, coroutine: Coroutine[Any, Any, Any], timeout_s: float = TIMEOUT_S) -> Any:
+        """Run a coroutine on the client's loop, and return its result."""
+        try:
+            return asyncio.run_coroutine_threadsafe(asyncio.wait_for(coroutine, timeout_s), self.loop).result()
+        except self.errors.NoRespondersError:
+            raise self.server.failure("JetStream does not answer. Check that it is enabled for this account") from None
+        except (self.errors.Error, OSError) as error:
+            # A refused connection or a missing permission only reaches the callback.
+            reason = str(self.last_error or error).removeprefix("nats: ")
+            raise self.server.failure(reason or "it does not answer") from None
+
+    def request(self, operation: str, body: object = None, allowed: Collection[int] = ()) -> Any:
+        """Call JetStream's API. Returns None after an error whose code is `allowed`."""
+        payload = b"" if body is None else json.dumps(body).encode()
+        response = json.loads(self.run(self.client.request(f"$JS.API.{operation}", payload, TIMEOUT_S)).data)
+        if "error" not in response:
+            return response
+        if response["error"].get("err_code") in allowed:
+            return None
+        raise self.server.failure(f"{operation}: {response['error'].get('description')}")
+
+    def close(self) -> None:
+        if self.loop.is_closed():
+            return
+        with suppress(Exception):  # the connection may be broken, or may never have been made
+            self.run(self.client.close(), CLOSE_S)
+        asyncio.run_coroutine_threadsafe(_cancel_other_tasks(), self.loop).result()
+        self.loop.call_soon_threadsafe(self.loop.stop)
+        self.thread.join()
+        self.loop.close()
+
+    async def _note_error(self, error: Exception) -> None:
+        self.last_error = error
+
+
+async def _cancel_other_tasks() -> None:
+    if tasks := asyncio.all_tasks() - {asyncio.current_task()}:
+        for task in tasks:
+            task.cancel()
+        await asyncio.wait(tasks, timeout=CLOSE_S)

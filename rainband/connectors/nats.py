@@ -1,0 +1,20 @@
+"""NATS JetStream in SQL and in the editor."""
+
+from rainband.connectors.built_in import MESSAGES, SECRET
+from rainband.connectors.description import Connector, Option
+
+SERVER = {"url": Option("Address", "Such as `nats://localhost:4222`."), "secret": SECRET}
+CONNECTOR = Connector(
+    title="NATS JetStream",
+    description="Reads the messages of a stream.",
+    sink_description="Publishes each row to a subject that a stream stores.",
+    spout="rainband.sources:NatsSpout",
+    sink="rainband.sinks:NatsSink",
+    named="stream",
+    source_options={**SERVER, "stream": Option("Stream"), "format": MESSAGES},
+    sink_options={
+        **SERVER,
+        "subject": Option("Subject", "`{name}` stands for the value of a column."),
+        "format": MESSAGES,
+    },
+)
