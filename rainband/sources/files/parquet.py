@@ -154,6 +154,7 @@ def values_in(path: str) -> dict[str, str | None]:
 
 
 def parquet_file(file: IO[bytes], int96_unit: str = "us", metadata: Any = None, **options: Any) -> Any:
+    """Open a file with pyarrow, which gets the `options`. Raises UsageError if that is not installed."""
     try:
         import pyarrow.parquet
     except ImportError:

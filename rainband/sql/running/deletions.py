@@ -245,11 +245,12 @@ class Changes:
     def _converted(self, values: dict[str, Any], schema: Mapping[str, Any]) -> dict[str, Any]:
         """An invalid value is replaced by its error, because a deletion or an old row needs only its key."""
         schemas = {each.get("field"): each for each in schema.get("fields", ())}
+        default_schema: Any = None if self.is_debezium else {}  # in the keys of other producers, times are seconds
         for name, value in values.items():
             column_type = self.types.get(name) or self.types.get(plain_name(name))
             if column_type and not _is_mark(value):
                 try:
-                    values[name] = decode_value(value, schemas.get(name), column_type)
+                    values[name] = decode_value(value, schemas.get(name, default_schema), column_type)
                 except (ValueError, ArithmeticError) as error:
                     values[name] = ValueError(f"field '{name}': {error}")
         return values
