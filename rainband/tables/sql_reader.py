@@ -82,6 +82,7 @@ class KeyReader:
         self.dialect.begin(connection)
         self.statement = self.dialect.select(connection, rows.subquery("found"))
         self.join = KeyJoin(self.engine.dialect, stored, self.keys, selected, getattr(self.dialect, "timestamps", ()))
+        connection.rollback()  # if no key fits, no query follows, and its locks would block a migration
         self.connection = connection
         self.freshness = Freshness()
 

@@ -169,7 +169,7 @@ def test_object_store(tmp_path):
             if not deltalake.DeltaTable.is_deltatable(f"{server.url}/delta", options):
                 return []
             table = deltalake.DeltaTable(f"{server.url}/delta", storage_options=options)
-            return pairs(table.to_pyarrow_table().to_pylist())
+            return pairs(table.to_pyarrow_table(engine="datafusion").to_pylist())
 
         def in_iceberg():
             options = iceberg | {"s3.secret-access-key": server.password}
@@ -183,5 +183,6 @@ def test_object_store(tmp_path):
         check_setting("secret", SpoutProbe(spout, upload))
         sink = DeltaSink(f"{server.url}/delta", settings=delta, secret=SECRET, commit_s=0.5)
         check_setting("AWS_SECRET_ACCESS_KEY", SinkProbe(sink, in_delta))
+        assert in_iceberg() == []  # which creates the catalog, so that the sink does not race for that
         sink = IcebergSink("shop.notes", settings=iceberg, secret=SECRET, commit_s=0.5, **catalog)
         check_setting("s3.secret-access-key", SinkProbe(sink, in_iceberg))

@@ -170,7 +170,9 @@ class KafkaSource(Source):
             reader.unassign()
         messages, kind = self.waiter.take(min(max(limit, TAKEN_MIN), TAKEN_MAX)), self.kafka.Message
         self.emptied_at = self.context.now() if len(messages) < FEW else None
-        self.was_cut_off |= self.renewals != self.watcher.renewals
+        # While the watcher fails, a new consumer would have to wait for it, and this one may still reach some brokers.
+        if (self.login_error or self.renewals != self.watcher.renewals) and not self.watcher.problem:
+            self.was_cut_off = True
         if self.was_cut_off:  # librdkafka goes on by itself, with whatever answers at that address now
             for reader in self.readers.values():
                 reader.await_look()
@@ -198,6 +200,7 @@ class KafkaSource(Source):
         self.waiter = Waiter(consumer, self.context.wake)
         self.has_fetched = self.was_cut_off = False
         self.renewals = renewals
+        self.login_error = ""
         for reader in self.readers.values():
             reader.is_assigned = False
             reader.on_news(reader.name)
@@ -209,7 +212,6 @@ class KafkaSource(Source):
         # A new consumer also reports that when only the first address of a broker has failed.
         self.was_cut_off |= self.has_fetched and error.code() == self.kafka.KafkaError._ALL_BROKERS_DOWN
         if error.code() in (self.kafka.KafkaError._AUTHENTICATION, self.kafka.KafkaError._SSL):
-            self.was_cut_off = True
             self.login_error = f"Kafka: {error.str()}"
         if users_own := self.settings.get("error_cb"):
             users_own(error)

@@ -84,3 +84,16 @@ def test_an_idle_partition_notices_that_its_topic_was_created_again(job):
     job.watcher.extents["in-5"] = Extent(0, 0, "second")
     job.arrive()
     assert "in-5 was deleted and recreated" in job.running.errors()[0].error
+
+
+def test_the_consumer_is_renewed_only_once_the_watcher_works_again(job):
+    job.watcher.problem, job.watcher.renewals = "one broker is away", 1
+    job.arrive(message(7, 0))
+    assert job.running.statistics().emitted == 1
+    job.watcher.problem = ""
+    job.arrive(message(7, 1))  # the old consumer's messages are fetched again
+    assert job.running.statistics().emitted == 1
+    job.watcher.looks += 2
+    job.arrive()
+    job.arrive(message(7, 1))
+    assert job.running.statistics().emitted == 2
