@@ -7,6 +7,7 @@ from typing import Any
 
 from rainband.error_kinds import Errors
 from rainband.streams.steps import Address
+from rainband.topology.failure_hooks import Hook
 
 
 @dataclass
@@ -47,7 +48,8 @@ class Outlet:
 class Node:
     """A step, and all that takes its results. Without a function it passes elements on.
 
-    `error_lists` are its `gives_up_on` and `waits_out`, unless those of its bolt apply.
+    `error_lists` are its `gives_up_on` and `waits_out`, unless those of its bolt apply. `after_failure` has the hooks
+    for the errors of its function.
     """
 
     method: str
@@ -55,6 +57,7 @@ class Node:
     function: Any = None
     after: list[Node | Outlet] = field(default_factory=list)
     error_lists: tuple[Errors, Errors] | None = None
+    after_failure: tuple[Hook, ...] = ()
 
 
 @dataclass

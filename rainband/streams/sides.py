@@ -137,6 +137,7 @@ class SideSteps(BatchResults, LatestBolt, operator=SideOperator):
         if self.method == "map_batches":
             return super().make_chain()
         first = Node(self.method, self.program.first.label, self.apply, [self.program.first])
+        first.after_failure = self._option_hooks
         chain = Chain(replace(self.program, first=first), self.emit)
         assert isinstance(chain.first, Apply)
         self.step = chain.first

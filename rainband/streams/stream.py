@@ -50,7 +50,8 @@ class Stream(Generic[T]):
     When calling a service, `rate` limits the calls per second across all tasks of the step, with each call weighted by
     `cost(element)`. `keep_answers` is a directory in which up to `keep_mb` of results are cached for replays.
     `gives_up_on`, `waits_out`, `max_retries`, `retry_delay_s` and `retry_delay_max_s` work as for a Bolt. `ordered`,
-    `cpu`, `memory_mb` and `resources` work as in `set_bolt`.
+    `cpu`, `memory_mb` and `resources` work as in `set_bolt`. `after_failure(error)`, as an option or as a method of the
+    callable object, runs after the step has raised, for example to reconnect: see `Bolt.after_failure`.
     """
 
     def __init__(self, builder: StreamBuilder, *steps: Step) -> None:
@@ -242,6 +243,7 @@ class Stream(Generic[T]):
         cpu: float | None = None,
         memory_mb: float | None = None,
         resources: Mapping[str, float] | None = None,
+        after_failure: Callable[[Exception], object] | None = None,
     ) -> None:
         """Write each element to a sink as a row. The keys of a dict, or the fields of a model or Tuple, become columns.
 
@@ -261,7 +263,8 @@ class Stream(Generic[T]):
             raise InvalidTopology(f"write() was given fields={fields!r:.80}", f"Write fields=[{fields!r:.80}]")
         name = name or self.builder.name_of_sink(sink, tuple(fields) or self.shape.fields)
         options = {"parallelism": parallelism, "cpu": cpu, "memory_mb": memory_mb, "resources": resources}
-        self._write(name, sink, fields, (), delivery, {**options, "takes_columns": True})
+        more = {"takes_columns": True, "after_failure": after_failure}
+        self._write(name, sink, fields, (), delivery, {**options, **more})
 
     def to(
         self,

@@ -73,7 +73,7 @@ def problems_of(component: Component) -> list[str]:
     for name in callbacks:
         found += _problems_of_callback(component, name)
     found += _problems_of_settings(component, callbacks)
-    if isinstance(component, components.Bolt) and not is_async(component):
+    if isinstance(component, components.Bolt) and not (is_async(component) or awaits(component)):
         if any(map(inspect.iscoroutinefunction, failure_hooks(component))):
             found.append("after_failure() is async, but the calls are not: define it with def")
     return found

@@ -295,9 +295,14 @@ class Misusing(StatefulBolt):
             server.repairs.append(refused.type)
 
 
-@pytest.mark.parametrize("blocking", [False, True])
-def test_the_hook_cannot_emit_or_use_state(blocking):
-    bolt = Misusing()
+class AsyncMisusing(Misusing):
+    async def execute(self, tup):
+        super().execute(tup)
+
+
+@pytest.mark.parametrize(("kind", "blocking"), [(Misusing, False), (Misusing, True), (AsyncMisusing, False)])
+def test_the_hook_cannot_emit_or_use_state(kind, blocking):
+    bolt = kind()
     bolt.blocking = blocking
     assert complete_topology(job(rows(1), bolt)).emitted("work") == [(1,)]
     assert (len(server.repairs), server.repairs[0]) == (2, EmitRefused)
