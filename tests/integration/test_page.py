@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 
 import pytest
@@ -156,6 +157,11 @@ def test_rows_that_were_given_up_are_shown_and_replayed_on_a_phone(address, brow
     for expected in ("19,99", "<b>oslo</b>"):
         browser.until_text(expected)
     assert not browser.run(cut_off)
+    errors = "[...document.querySelectorAll('.letters dl')].map((one) => one.textContent)"
+    newest_first = browser.run(errors)
+    browser.run("order = document.querySelector('[name=order]'); order.value = 'oldest'")
+    browser.run("order.dispatchEvent(new Event('change'))")
+    browser.until_true(f"JSON.stringify({errors}.reverse()) === JSON.stringify({json.dumps(newest_first)})")
     browser.run("document.querySelector('.replay').click()")
     browser.until_text("rainband dead-letters mistaken --replay")
     browser.until_text("will be late for revenue")
