@@ -31,7 +31,8 @@ MODULES = ("rainband", *[f"rainband.{name}" for name in LIBRARIES])
 EARLIER_NAMES = {"LookupBolt", "lookup"}
 INTRODUCTION = """\
 Each package has a page. The examples leave out their imports: import each name from the package that lists it here.
-`rainband` also exports windows, `LocalCluster`, `run_bolt`, `complete_topology`, and the adapters for Storm components.
+`rainband` also exports windows, `LocalCluster`, `run_bolt`, `run_topology`, `complete_topology`,
+and the adapters for Storm components.
 
 Optional callbacks are described with their topics: `tick`, `on_end` and `execute_batch` in
 [Topologies](programming/topologies.md), `position` and `seek` in [Acking and replay](programming/acking.md)."""

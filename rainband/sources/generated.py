@@ -66,6 +66,8 @@ class GeneratedSpout(SourceSpout[Model]):
     [(1, 'tea'), (2, 'tea')]
     """
 
+    _is_in_memory = True  # so `run_topology` lets it run
+
     def __init__(
         self,
         example: str = "",

@@ -44,6 +44,8 @@ class IterableSpout(SourceSpout[Model]):
     [('tea', 300)]
     """
 
+    _is_in_memory = True  # so `run_topology` lets it run
+
     def __init__(
         self,
         items: Collection[Any] | Callable[[], Iterable[Any] | AsyncIterable[Any]],

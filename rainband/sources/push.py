@@ -32,6 +32,7 @@ class PushSource(SourceSpout[Model]):
     LocalCluster finishes processing them, but if this process crashes, the rows since the last checkpoint are lost.
     """
 
+    _is_in_memory = True  # so `run_topology` lets it run
     not_on_cluster = ONLY_HERE, USE_WEBHOOK
 
     def __init__(

@@ -87,6 +87,7 @@ class Table:
     hidden: tuple[str, ...] = ()
     ttl: int = 0
     sample: Any = None  # an Arrow table that a preview reads instead of the connector
+    fixed_rows: Any = None  # the rows that a test has given it
 
     @property
     def state_name(self) -> str:

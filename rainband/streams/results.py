@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, TypeVar
 
-from rainband import InvalidTopology, Sink, Topology, Tuple, complete_topology
+from rainband import InvalidTopology, Sink, Spout, Topology, Tuple, run_topology
 from rainband.streams.elements import packed, row_of, unpacked
 from rainband.streams.frames import table_of
 from rainband.streams.iterables import ElementSpout
@@ -50,9 +50,11 @@ class Discard(Sink):
 def run_stream(
     stream: Stream[T] | KeyedStream[Any, T], sources: Mapping[str, Iterable[Any]] | None = None, **options: Any
 ) -> Results[T]:
-    """Run the steps that produce a stream to completion. Takes the same options as `complete_topology`.
+    """Run the steps that produce a stream to completion. Takes the same options as `run_topology`.
 
-    `sources` maps spout names to elements or rows to use in their place. Other branches and sinks are not run.
+    `sources` maps spout names to elements or rows to use in their place, and the names of `enrich` steps to the rows
+    of their tables. Other sources and tables are read, unless you limit that with `real`. Other branches and sinks are
+    not run.
 
     >>> lengths = StreamBuilder("lengths").source(["rain"], name="words").map(len)
     >>> list(run_stream(lengths)), list(run_stream(lengths, {"words": ["drizzle"]}))
@@ -70,9 +72,10 @@ def run_stream(
         end = Write("to", (last[0],), Shape(), name=f"{name}.end", traits=CONSUMES, bolt=Discard(), fields=(), key=())
         last.append(end)
     topology = builder.topology_for(stream, *last)
-    unneeded = set(builder.spout_names()) - set(topology.components)
+    lookups = [step.name for step in builder._steps if step.method == "enrich"]
+    unneeded = {*builder.spout_names(), *lookups} - set(topology.components)
     rows = {one: rows_for(topology, one, given) for one, given in (sources or {}).items() if one not in unneeded}
-    completed = complete_topology(topology, rows, **options)
+    completed = run_topology(topology, rows, **{"real": ["*"], **options})
     emitted, lost = completed.emitted(name), completed.statistics.dead_letters
     if lost:  # a source gives up bad rows without raising
         reasons = [error.error for error in completed.errors()[:1]]
@@ -84,14 +87,15 @@ def run_stream(
 
 
 def lists_errors(steps: Iterable[Step]) -> bool:
-    return any(step.gives_up_on or step.waits_out or lists_errors(step.inputs) for step in steps)
+    return any(step.gives_up_on or step.waits_out or step.failure_hooks or lists_errors(step.inputs) for step in steps)
 
 
 def rows_for(topology: Topology, spout: str, elements: Any) -> Any:
     """The rows that a spout would emit for these elements, which may be given by stream."""
-    if spout not in topology.components:
-        return []  # `complete_topology` says which spouts there are
-    if isinstance(topology.components[spout], ElementSpout):
+    code = topology.components.get(spout)
+    if not isinstance(code, Spout) or hasattr(code, "_replace_table"):
+        return elements  # those of a table, or `run_topology` says which names there are
+    if isinstance(code, ElementSpout):
         return [[element] for element in elements]
     streams = topology.plan.components[spout].streams
     by_stream = elements if isinstance(elements, Mapping) else {"default": elements}

@@ -15,6 +15,7 @@ from rainband.tables.answers import ANSWERS_MB, KeptAnswers
 from rainband.tables.asking import Asker
 from rainband.tables.cache import CACHE_ROWS, CACHE_S, Cache, check_limits
 from rainband.tables.contract import ServerTable, TableUnavailable
+from rainband.tables.fixed import fixed_like
 from rainband.tables.functions import FunctionTable
 from rainband.topology.failure_hooks import Hook, hook_methods
 from rainband.topology.limits import CallLimits, Cost, Rate
@@ -195,6 +196,14 @@ class EnrichBolt(StatefulBolt, operator=EnrichOperator):
     def match(self, tup: Tuple, row: Any, /) -> None:
         """Override this and `outputs` to emit other fields. `row` is None if the table has no row for the key."""
         self.emit([self._key_of(tup), dict(zip(tup.fields, tup.values, strict=True)), row])
+
+    def _named_tables(self, component: str) -> dict[str, bool]:
+        """For `run_topology`, which knows the table by the name of its bolt."""
+        return {component: isinstance(self.table, ServerTable)}
+
+    def _replace_table(self, name: str, rows: Any) -> None:
+        self.table = fixed_like(self.table, name, rows)
+        self._answers = None  # the rows of a test must not mix with the real answers on disk
 
     def _with_table_hooks(self, hooks: tuple[Hook, ...]) -> tuple[Hook, ...]:
         """Add the table's `after_failure` to the bolt's hooks."""

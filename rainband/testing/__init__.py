@@ -1,8 +1,9 @@
 """Test a topology in milliseconds, using the same code as in production.
 
 How it works. `complete_topology` submits a topology to a LocalCluster with a virtual clock, and lets time pass until
-the topology is drained. `run_bolt` does the same with a topology of two components: a spout that emits the given rows,
-and the bolt instance under test. `plugin` gives pytest the fixtures `local_cluster` and `virtual_cluster`.
+the topology is drained. `run_topology` does the same, with stand-ins for its sinks and external inputs. `run_bolt` does
+it with a topology of two components: a spout that emits the given rows, and the bolt instance under test.
+`plugin` gives pytest the fixtures `local_cluster` and `virtual_cluster`.
 
 Invariants
 - The same topology, rows and seed give the same result, in every process and on every machine.
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
     from rainband.local.cluster import LocalCluster, LocalRunning
     from rainband.testing.bolts import BoltRun, run_bolt
     from rainband.testing.completion import Completed, complete_topology
+    from rainband.testing.isolation import TopologyRun, run_topology
     from rainband.testing.sinks import check_sink
     from rainband.testing.sources import check_source
 
@@ -35,6 +37,8 @@ _HOMES = {
     "run_bolt": "rainband.testing.bolts",
     "Completed": "rainband.testing.completion",
     "complete_topology": "rainband.testing.completion",
+    "TopologyRun": "rainband.testing.isolation",
+    "run_topology": "rainband.testing.isolation",
     "check_source": "rainband.testing.sources",
 }
 
@@ -43,10 +47,12 @@ __all__ = [
     "Completed",
     "LocalCluster",
     "LocalRunning",
+    "TopologyRun",
     "check_sink",
     "check_source",
     "complete_topology",
     "run_bolt",
+    "run_topology",
 ]
 
 

@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 
 import rainband.build
-from rainband import LocalCluster, complete_topology
+from rainband import LocalCluster, run_topology
 from rainband.packaging.bundle import load_topology
 from rainband.topology.graph import Topology
 
@@ -64,7 +64,7 @@ def test_word_count(tmp_path: Path) -> None:
     one, two = tmp_path / "one", tmp_path / "two"
     one.write_text("the cat\n\nthe dog the end\n")
     two.write_bytes(b"caf\xe9 the\n")
-    result = complete_topology(example("word_count", str(one), str(two)))
+    result = run_topology(example("word_count", str(one), str(two)))
     truth = Counter((one.read_text() + two.read_text(errors="replace")).split())
     assert result.instances("report")[0].newest == truth
     assert result.instances("report")[0].top()[0] == ("the", 4)
@@ -72,14 +72,14 @@ def test_word_count(tmp_path: Path) -> None:
 
 
 def test_exclamation() -> None:
-    result = complete_topology(example("exclamation"))
+    result = run_topology(example("exclamation"))
     assert Counter(result.executed("say"))[("nathan!!!!!!",)] == 2
     assert len(result.executed("say")) == 10
 
 
 @pytest.mark.parametrize("workers", [1, 3])
 def test_join(workers: int) -> None:
-    result = complete_topology(example("join"), config={"topology.workers": workers})
+    result = run_topology(example("join"), config={"topology.workers": workers})
     assert sorted(result.emitted("join")) == [(1, "tea", 4.0), (2, "rice", 3.2), (3, "salt", 2.5)]
     assert sorted(result.emitted("join", "unmatched")) == [("orders", 4), ("payments", 9)]
     assert sorted(result.acked("orders")) == [1, 2, 3, 4]
@@ -88,7 +88,7 @@ def test_join(workers: int) -> None:
 
 
 def test_dead_letters() -> None:
-    result = complete_topology(example("dead_letters"), raise_errors=False)
+    result = run_topology(example("dead_letters"), raise_errors=False)
     assert [letter[:4] for letter in result.emitted("amounts", "dead_letters")] == [(2, "default", ("seven",), 3)]
     assert sorted(result.acked("amounts")) == [0, 1, 3]
     assert result.emitted("book")[-1] == (99.75,)
@@ -97,7 +97,7 @@ def test_dead_letters() -> None:
 
 
 def test_router() -> None:
-    result = complete_topology(example("router"))
+    result = run_topology(example("router"))
     minutes: dict[Any, int] = {}
     for machine, _, done_at in result.emitted("machine"):
         minutes[machine] = done_at
@@ -107,7 +107,7 @@ def test_router() -> None:
 
 @pytest.mark.parametrize("workers", [1, 4])
 def test_custom_grouping(workers: int) -> None:
-    result = complete_topology(example("custom_grouping"), config={"topology.workers": workers})
+    result = run_topology(example("custom_grouping"), config={"topology.workers": workers})
     owners = {(task, customer) for task, customer, _ in result.emitted("account")}
     assert {customer: task for task, customer in owners if task < 2} == {"acme": 0, "globex": 1}
     assert len(owners) == 4
@@ -115,20 +115,20 @@ def test_custom_grouping(workers: int) -> None:
 
 
 def test_state_and_time() -> None:
-    visits = complete_topology(example("sessions")).emitted("visits")
+    visits = run_topology(example("sessions")).emitted("visits")
     assert sorted(visits) == [("ann", 1, 0, False), ("ann", 3, 25, True), ("ben", 1, 0, False), ("ben", 1, 0, False)]
-    tops = complete_topology(example("trending")).emitted("top")
+    tops = run_topology(example("trending")).emitted("top")
     assert [minute for minute, _ in tops] == list(range(1, 16))
     assert [pages[0] for _, pages in tops][::4] == ["/home", "/tea", "/rice", "/jam"]
-    assert sorted(complete_topology(example("fraud")).emitted("alarm")) == [("1111", 900.0), ("3333", 700.0)]
-    assert complete_topology(example("clicks_and_orders")).emitted("led") == [
+    assert sorted(run_topology(example("fraud")).emitted("alarm")) == [("1111", 900.0), ("3333", 700.0)]
+    assert run_topology(example("clicks_and_orders")).emitted("led") == [
         ("ann", "/tea", "A-17"), ("ben", "/rice", None), ("ann", "/jam", None),
     ]  # fmt: skip
-    assert complete_topology(example("heartbeats")).emitted("silent") == [("valve", 40), ("pump", 200)]
+    assert run_topology(example("heartbeats")).emitted("silent") == [("valve", 40), ("pump", 200)]
 
 
 def test_stolen_accounts() -> None:
-    alerts = complete_topology(example("stolen_accounts")).executed("alerts")
+    alerts = run_topology(example("stolen_accounts")).executed("alerts")
     assert alerts == [("ann paid 300 s after a failed login",)]
 
 
@@ -169,7 +169,7 @@ def test_async_http() -> None:
     threading.Thread(target=server.serve_forever, daemon=True).start()
     try:
         topology = example("async_http", f"http://127.0.0.1:{server.server_port}")
-        result = complete_topology(topology)
+        result = run_topology(topology)
     finally:
         server.shutdown()
         server.server_close()
@@ -180,7 +180,8 @@ def test_async_http() -> None:
 
 def test_download_speed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
-    speeds = {(cell, end): mbit for cell, mbit, _, end in complete_topology(example("download_speed")).emitted("speed")}
+    result = run_topology(example("download_speed"), real=["enrich"])  # the example fills its own table
+    speeds = {(cell, end): mbit for cell, mbit, _, end in result.emitted("speed")}
     assert [speeds["park", end] for end in (60, 300, 600)] == [10, 12, 17]
     assert speeds["harbour", 600] == 60
     # The example's source changes the table on a thread, which may be ahead of the questions for Ann's first downloads.
@@ -191,5 +192,5 @@ def test_swapped_model() -> None:
     """The rows of the test take turns: a payment, a model, a payment, a model, and then payments only."""
     models = [['{"version": 1, "limit": 900}'], ['{"version": 2, "limit": 500}']]
     payments = [[950], [100], [600], [600], [100]]
-    result = complete_topology(example("swapped_model"), {"models": models, "payments": payments})
+    result = run_topology(example("swapped_model"), {"models": models, "payments": payments})
     assert dict(result.emitted("count")) == {"flagged by version 1": 1, "flagged by version 2": 2}

@@ -15,6 +15,7 @@ from rainband.sql.running.broken_functions import FunctionWatch
 from rainband.sql.running.steps import Step, as_table
 from rainband.sql.running.tables import Arrow, TableMaker
 from rainband.tables.cache import CACHE_ROWS, Cache
+from rainband.tables.fixed import FixedTable
 
 
 class LookupTable:
@@ -33,7 +34,10 @@ class LookupTable:
         self.connection = connection
         self.context = context
         table = lookup.table
-        self.server = server_table(table, lookup.keys)
+        if table.fixed_rows is None:
+            self.server = server_table(table, lookup.keys)
+        else:
+            self.server = FixedTable(table.name, table.fixed_rows, lookup.keys)
         self.server.prepare(context)
         self.cache = Cache(self._ask, table.options["cache_s"], table.options.get("cache_rows", CACHE_ROWS))
         self.decoder = Decoder(Fields(of=model_of(table.columns)))

@@ -23,6 +23,7 @@ from rainband.sql.database import Function
 from rainband.sql.plan import END, LARGEST_VALUE, SECOND, TIME, WATERMARK, Table
 from rainband.sql.running.batching import BatchTimer, no_later_than, stop_collecting
 from rainband.sql.running.decoding import TableDecoder, size_of
+from rainband.sql.running.fixed_tables import ReadsTables
 from rainband.sql.running.key_order import PartitionWatch
 from rainband.sql.running.repeated_hours import LocalTimeWatch
 from rainband.sql.running.streams import BATCH
@@ -345,7 +346,7 @@ class TableSource(Source):
         self.inner.close()
 
 
-class TableSpout(SourceSpout):
+class TableSpout(ReadsTables, SourceSpout):
     """A batch is dated by the watermark after it. That is safe, since clocks pass a tuple only when it is processed."""
 
     def __init__(self, table: Table, functions: Sequence[Function]) -> None:
@@ -363,6 +364,9 @@ class TableSpout(SourceSpout):
     @property
     def _overruled_settings(self) -> Sequence[str]:
         return getattr(self.table.spout, "_overruled_settings", ())
+
+    def _connector_tables(self) -> list[Table]:
+        return [self.table]
 
     def make_source(self) -> TableSource:
         return TableSource(self.table, self.functions)

@@ -17,6 +17,7 @@ from rainband.sql.connectors import model_of, own_option
 from rainband.sql.database import Connection, Function, connect, reason, typed
 from rainband.sql.plan import INPUT, WEIGHT, Static, Table, table_name
 from rainband.sql.running.bad_rows import ROW_ERRORS, by_halving, most_fail
+from rainband.sql.running.fixed_tables import ReadsTables, tables_in
 from rainband.sql.running.reading import TableSpout
 from rainband.sql.running.tables import Arrow, combined, without
 from rainband.sql.syntax import quote
@@ -128,12 +129,15 @@ def database_spout(table: Table) -> SqlSpout:
     return SqlSpout(sqlalchemy.select(stored), of=model_of(table.columns), **where)
 
 
-class StaticLetters(Bolt):
+class StaticLetters(ReadsTables, Bolt):
     """Many tasks load a static table, at each start. This bolt gets one tuple ever, so a bad row is one dead letter."""
 
     def __init__(self, statics: Sequence[Static], functions: Sequence[Function]) -> None:
         self.statics = statics
         self.functions = functions
+
+    def _connector_tables(self) -> list[Table]:
+        return tables_in(self.statics)
 
     def prepare(self, context: TopologyContext) -> None:
         self.context = context

@@ -1,0 +1,39 @@
+"""Lets `run_topology` replace the tables of a query with rows: see `testing/isolation.py`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from rainband import InvalidTopology
+from rainband.sources import IterableSpout
+from rainband.sql.connectors import OWN_OPTIONS, model_of
+from rainband.sql.plan import Static, Table
+
+
+class ReadsTables:
+    """The base of the components of a query that read the tables of connectors."""
+
+    def _connector_tables(self) -> Iterable[Table]:
+        raise NotImplementedError
+
+    def _named_tables(self, component: str) -> dict[str, bool]:
+        return {table.name: not getattr(table.spout, "_is_in_memory", False) for table in self._connector_tables()}
+
+    def _replace_table(self, name: str, rows: Any) -> None:
+        """It changes the tables in place, which is safe because each task has a deep copy."""
+        for table in self._connector_tables():
+            if table.name != name:
+                continue
+            if table.replaces or isinstance(rows, Mapping):
+                what = "is an updating table, which rows cannot replace" if table.replaces else "needs a list of rows"
+                raise InvalidTopology(f"sources: '{name}' {what}", f"To read the real table, pass real=[{name!r}]")
+            kept = {option: value for option, value in table.options.items() if option in (*OWN_OPTIONS, "cache_s")}
+            spout: Any = IterableSpout(rows, of=model_of(table.stored))
+            # Like that connector, the spout gives Python values, and has no format or settings.
+            vars(table).update(connector="generated", options=kept, renamed=(), spout=spout, fixed_rows=rows)
+
+
+def tables_in(statics: Iterable[Static]) -> list[Table]:
+    """The tables that these static queries load or look up."""
+    return [table for static in statics for table in ([static.lookup.table] if static.lookup else static.tables)]
