@@ -15,6 +15,7 @@ from rainband.state.values import copied
 from rainband.state.views import ListView, MapView
 
 SORTED_FROM: Final = 32  # entries; the times of smaller maps are scanned
+EDITED_FROM_MAXLEN: Final = 128  # a smaller list is replaced so fast that logging its edits would not pay
 
 
 def list_copied(row: Row) -> object:
@@ -33,7 +34,8 @@ class ListTable(Table):
 
     def save_edits(self) -> None:
         """Let checkpoints save only the changes of long lists. Call it while the table is empty."""
-        self.rows = self.edited_rows = EditedRows(self.rows.is_dated)
+        if self.maxlen is None or self.maxlen >= EDITED_FROM_MAXLEN:
+            self.rows = self.edited_rows = EditedRows(self.rows.is_dated)
 
     def will_edit(self, row: Row, start: int, end: int, items: list[Any]) -> None:
         """Call this after `rows.will_change`, and before `items` replace those from `start` up to `end`."""

@@ -121,7 +121,7 @@ def test_a_restore_gives_the_lists_of_the_snapshot(seed, monkeypatch):
         monkeypatch.setattr(file_chain, "MIRRORED_BYTES", 200)
         monkeypatch.setattr(file_chain, "QUIET_SHARE", 1e9)
         monkeypatch.setattr(FileChain, "starts_over", lambda chain, is_new_chain: is_new_chain)
-    lists = Lists(maxlen=80 if seed % 4 == 2 else None, ttl_s=12.0 if seed % 4 == 3 else FOREVER)
+    lists = Lists(maxlen=128 if seed % 4 == 2 else None, ttl_s=12.0 if seed % 4 == 3 else FOREVER)
 
     def make_calls():
         nonlocal time
