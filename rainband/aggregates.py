@@ -25,15 +25,16 @@ __all__ = ["Aggregate", "Count", "Max", "Mean", "Min", "Sum"]
 
 
 class Aggregate(StatefulBolt, ABC):
-    """Keeps a running total per key, and emits the key fields followed by `output`. Define `start`, `add` and `merge`.
+    """The base class for bolts that keep a running total per key. Define `start`, `add` and `merge`.
 
-    Upstream tasks pre-aggregate by calling `start` and `add` on unprepared copies of the bolt. These methods must
-    therefore depend only on their arguments and on what `__init__` has set, and the order of the rows must not matter.
+    The bolt emits the key fields, followed by the total in the field `output`. Upstream tasks pre-aggregate by calling
+    `start` and `add` on unprepared copies of the bolt. These methods must therefore depend only on their arguments and
+    on what `__init__` has set, and the order of the rows must not matter.
     """
 
     outputs = (Combiner.KEY_FIELDS, "value")
     value: State[Any] = State(None)
-    """The total of the key, or None before its first row."""
+    """The current key's total, or None before its first row."""
 
     def __init__(self, *, output: str = "value") -> None:
         if output != "value":  # otherwise a subclass may have declared its own outputs
@@ -52,10 +53,10 @@ class Aggregate(StatefulBolt, ABC):
 
     @abstractmethod
     def merge(self, total: Any, other: Any) -> Any:
-        """Merge two totals and return the result. `total` may be modified in place."""
+        """Merge the totals `total` and `other`, and return the result. `total` may be modified in place."""
 
     def result(self, total: Any) -> Any:
-        """Return the value to emit. Defaults to the total itself."""
+        """Return the value to emit for `total`. Defaults to the total itself."""
         return total
 
     def execute(self, tup: Tuple, /) -> None:
@@ -112,11 +113,11 @@ class Count(_BuiltIn):
         return 0
 
     def add(self, total: int, tup: Tuple) -> int:
-        """Add 1 to the count."""
+        """Add 1 to the count in `total`."""
         return total + 1
 
     def merge(self, total: int, other: int) -> int:
-        """Add the two counts."""
+        """Add the counts `total` and `other`."""
         return total + other
 
 
@@ -146,9 +147,10 @@ class _OfField(_BuiltIn):
 
 
 class Sum(_OfField):
-    """Sums the numbers in `field`. A row whose value is None, NaN or not a number is dead-lettered.
+    """Emits the sum of the numbers in `field` for each key, as the field `output`.
 
-    Decimals stay exact. A float that is mixed with decimals is treated as the decimal that it prints as.
+    A row whose value is None, NaN or not a number is dead-lettered. Decimals stay exact. A float that is mixed with
+    decimals is treated as the decimal that it prints as.
 
     >>> dict(run_bolt(Sum("cents"), [["tea", 300], ["tea", 250]], fields=["item", "cents"], key=["item"]))
     {'tea': 550}
@@ -161,16 +163,19 @@ class Sum(_OfField):
         return 0
 
     def add(self, total: Any, tup: Tuple) -> Any:
-        """Add the row's value to the sum."""
+        """Add the row's value to the sum in `total`."""
         return plus(total, self._value_of(tup))
 
     def merge(self, total: Any, other: Any) -> Any:
-        """Add the two sums."""
+        """Add the sums `total` and `other`."""
         return plus(total, other)
 
 
 class Mean(_OfField):
-    """Averages the numbers in `field`. Its state is a sum and a count. It rejects the same values as `Sum`."""
+    """Emits the average of the numbers in `field` for each key, as the field `output`.
+
+    Its state is a sum and a count. It rejects the same values as `Sum`.
+    """
 
     kind = "mean"
 
@@ -179,15 +184,15 @@ class Mean(_OfField):
         return 0, 0
 
     def add(self, total: tuple[Any, int], tup: Tuple) -> tuple[Any, int]:
-        """Add the row's value to the sum, and 1 to the count."""
+        """Add the row's value to the sum in `total`, and 1 to its count."""
         return plus(total[0], self._value_of(tup)), total[1] + 1
 
     def merge(self, total: tuple[Any, int], other: tuple[Any, int]) -> tuple[Any, int]:
-        """Add the two sums and the two counts."""
+        """Add the sums and the counts of `total` and `other`."""
         return plus(total[0], other[0]), total[1] + other[1]
 
     def result(self, total: tuple[Any, int]) -> Any:
-        """Return the sum divided by the count."""
+        """Return the sum in `total` divided by its count."""
         return mean(*total)
 
 
@@ -197,7 +202,7 @@ class _Extreme(_OfField):
         return None
 
     def add(self, total: Any, tup: Tuple) -> Any:
-        """Compare the row's value with the total, and return the one to keep."""
+        """Compare the row's value with `total`, and return the one to keep."""
         value = self._value_of(tup)
         if type(value) is str and self._text_numbers is not None:
             self._text_numbers.check(value)
@@ -212,22 +217,25 @@ class _Extreme(_OfField):
 
 
 class Min(_Extreme):
-    """Tracks the lowest value in `field`. Rows with None, NaN or a value that cannot be compared are dead-lettered."""
+    """Emits the lowest value in `field` for each key, as the field `output`.
+
+    Rows with None, NaN or a value that cannot be compared are dead-lettered.
+    """
 
     kind = "min"
 
     def merge(self, total: Any, other: Any) -> Any:
-        """Return the lower of the two values."""
+        """Return the lower of `total` and `other`."""
         return _chosen(min, total, other)
 
 
 class Max(_Extreme):
-    """Tracks the highest value in `field`. It rejects the same values as `Min`."""
+    """Emits the highest value in `field` for each key, as the field `output`. It rejects the same values as `Min`."""
 
     kind = "max"
 
     def merge(self, total: Any, other: Any) -> Any:
-        """Return the higher of the two values."""
+        """Return the higher of `total` and `other`."""
         return _chosen(max, total, other)
 
 

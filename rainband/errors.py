@@ -24,7 +24,11 @@ BEFORE_FIRST_ROW = "rows are dead-lettered, the first: "
 
 
 class RainbandError(Exception):
-    """The base class of all errors that rainband raises deliberately."""
+    """The base class of all errors that rainband raises deliberately.
+
+    `message` says what went wrong, and `fix` how to correct it. `code` identifies the kind of error for programs, and
+    `subcode` distinguishes errors with the same code; JSON calls it `reason`. `exit_code` is the command's exit code.
+    """
 
     code = "error"
     subcode = ""  # tells errors with the same code apart. In JSON, it is called `reason`
@@ -50,7 +54,7 @@ class UsageError(RainbandError):
 
 
 class InvalidTopology(UsageError, ValueError):
-    """The topology cannot run. Raised by `create_topology()`, `submit` and Nimbus. `problems` lists every reason."""
+    """Raised by `create_topology()`, `submit` and Nimbus if the topology cannot run. `problems` lists every reason."""
 
     code = "invalid_topology"
 
@@ -86,7 +90,7 @@ class EmitRefused(RainbandError, ValueError):
 class ValueRefused(EmitRefused, TypeError):
     """A value's type cannot be serialized. Convert the value, or allow pickle for its type (topology.pickle.types).
 
-    The codec knows only the index of the `field`. `reason` is the message without that index.
+    `field` is the index of the value in its tuple, if known. `reason` is the message without that index.
     """
 
     code = "value_refused"
@@ -141,10 +145,12 @@ class FailTuple(RainbandError):
         rest_is_written: bool = False,
         were_staged: bool = False,
     ) -> None:
-        """A Sink lists in `tups` those tuples of a batch that can never be written, or maps each to its own reason.
+        """`message` is the reason for the failure, and `fix` is an optional hint.
 
-        The others come again, unless `rest_is_written`. If the rows `were_staged` by earlier calls, the sink makes
-        their tuples with `Tuple.of`, and must leave them out when the whole batch comes again.
+        In a Sink, `tups` lists the tuples of the batch that can never be written, or maps each to its own reason. The
+        other tuples are redelivered, unless you set `rest_is_written`. Set `were_staged` if earlier calls staged the
+        rejected rows: the sink then builds their tuples with `Tuple.of`, and must omit them when the batch is
+        redelivered.
         """
         super().__init__(message, fix)
         self.rest_is_written = bool(rest_is_written)
@@ -156,16 +162,18 @@ class FailTuple(RainbandError):
 class RetryLater(RainbandError):
     """Raise this when a service asks you to back off. The task pauses for `after_s`, then repeats the same call.
 
-    This does not count against the row's retries. Without `after_s`, the pause doubles each time, from 0.25 s up to 30
-    s.
+    This does not count against the row's retries. Without `after_s`, the pause doubles each time, from 0.25 s up to
+    30 s. `message` describes the wait.
     """
 
     code = "retry_later"
     is_implied = False  # it stands for the error of an HTTP client
+    """Whether it was derived from an HTTP client's error, instead of being raised directly."""
     is_planned = False
+    """Whether it is a planned wait, as described under `planned`."""
 
     def __init__(self, after_s: Seconds | None = None, message: str = "") -> None:
-        """Raises UsageError unless `after_s` is None or a number of seconds, which may be the text of a header."""
+        """`after_s` may also be the text of a header. Raises UsageError unless it is None or a number of seconds."""
         after_s = in_seconds(after_s)
         try:
             self.after_s = None if after_s is None else max(float(after_s), 0.0)
@@ -179,16 +187,17 @@ class RetryLater(RainbandError):
 
     @classmethod
     def planned(cls, after_s: Seconds) -> RetryLater:
-        """A wait that keeps to a limit before any service refuses. It is not reported, and slows nothing down."""
+        """Create a wait of `after_s` to stay within a known limit. It is not reported, and slows nothing else down."""
         wait = cls(after_s)
         wait.is_planned = True
         return wait
 
     @classmethod
     def of(cls, error: BaseException | None, now: float = 0.0) -> RetryLater | None:
-        """The wait that an error, or one that it was raised `from`, asks for. None if it is an ordinary error.
+        """Return the wait that `error`, or one that it was raised `from`, asks for, or None for an ordinary error.
 
-        An HTTP status of 429, or 503 with Retry-After, implies one. `now` is the time for a header with a date.
+        An HTTP status of 429, or 503 with Retry-After, implies one. `now` is the current time, for a header with a
+        date.
         """
         for _ in range(CAUSES_MAX):
             if error is None or isinstance(error, RetryLater):
@@ -325,6 +334,7 @@ class TopologyFailed(RainbandError):
 
     @classmethod
     def of(cls, name: str, failure: str) -> TopologyFailed:
+        """Create the error for the topology `name` from the text of its `failure`."""
         reason, _, trace = failure.partition("\n")
         error = cls(f"{name} has failed: {reason}", "Fix the cause, then activate it or submit it with --replace")
         error.failure = failure

@@ -44,7 +44,7 @@ class Connector(beam.PTransform):  # type: ignore[misc]
 
 
 class ReadFromSpout(Connector):
-    """An unbounded collection of a spout's rows, as dicts, timestamped with the spout's event times.
+    """Reads the rows of `spout` as an unbounded collection of dicts, timestamped with their event times.
 
     The watermark trails the spout's by `lateness_s` seconds. `stream` selects the stream to read. With a `parallelism`
     above 1, the spout must split its input among its tasks, as the spouts in `rainband.sources` do.
@@ -69,10 +69,10 @@ class ReadFromSpout(Connector):
 
 
 class WriteToSink(Connector):
-    """Writes each element to a sink as a row with the given `fields`. Beam Timestamps become datetimes.
+    """Writes each element to `sink` as a row with the given `fields`. Beam Timestamps become datetimes.
 
     An element can be a dict, a plain tuple, or an object with matching attributes (a named tuple, a dataclass or a
-    `beam.Row`).
+    `beam.Row`). `parallelism` is the number of executors that write.
     """
 
     urn = SINK

@@ -76,7 +76,7 @@ class RainbandResult(PipelineResult):  # type: ignore[misc]
         return self._state
 
     def drain(self) -> None:
-        """Not supported: raises Refused."""
+        """Raise Refused, because draining is not supported."""
         raise Refused("rainband cannot drain a Beam job", "Use --update to change it, or cancel() to stop it")
 
     def metrics(self) -> Totals:

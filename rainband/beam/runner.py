@@ -30,7 +30,12 @@ from rainband.beam.updates import Update, note_for_updates
 
 
 class RainbandOptions(PipelineOptions):  # type: ignore[misc]
-    """The runner's options. It also honors --job_name, --update, --transform_name_mapping and --requirements_file."""
+    """The pipeline options of the runner.
+
+    --rainband_nimbus lists the Nimbus addresses of a cluster; without it, the job runs in this process.
+    --rainband_workers is the number of workers (default: 1). --rainband_config sets a rainband setting as KEY=VALUE,
+    and may be repeated. The runner also honors --job_name, --update, --transform_name_mapping and --requirements_file.
+    """
 
     @classmethod
     def _add_argparse_args(cls, parser: Any) -> None:

@@ -29,11 +29,12 @@ R = TypeVar("R", bound=Response)
 
 
 class Client:
-    """A connection to the Nimbus leader among `seeds` ("host:port"). It is thread-safe. Use `with`, or call `close()`.
+    """A thread-safe client that submits and manages the topologies of a cluster. Use `with`, or call `close()`.
 
-    Every method raises ClusterUnavailable if no Nimbus responds within `timeout_s` seconds, or if nothing is listening
-    for 3 s, and NotAllowed if Nimbus uses different keys. If the leader stops during a submit, the submit waits longer
-    for it to return or for a new leader.
+    It connects to the Nimbus leader among `seeds` ("host:port"), using the cluster's `keys` if it has any. Every method
+    raises ClusterUnavailable if no Nimbus responds within `timeout_s` seconds, or if nothing is listening for 3 s, and
+    NotAllowed if Nimbus uses different keys. If the leader stops during a submit, the submit waits longer for it to
+    return or for a new leader.
     """
 
     def __init__(self, *seeds: str, keys: Keys | None = None, timeout_s: Seconds = TIMEOUT_S) -> None:
@@ -66,7 +67,7 @@ class Client:
         progress: Callable[[int, int], None] | None = None,
         submission: Submission | None = None,
     ) -> Running:
-        """Upload the topology with its code and start it. Returns as soon as Nimbus has accepted it.
+        """Upload `topology` with its code and start it. Returns a handle as soon as Nimbus has accepted it.
 
         With `replace`, it takes over from the running topology of the same name, if there is one. Its spouts resume
         where the old ones stopped, if they define `position` and `seek`. The old topology runs until the new one is
@@ -80,10 +81,11 @@ class Client:
         a new topology. If the new code cannot load a stored value, `replace` raises Refused and the old topology keeps
         running. With `skip_unloadable`, such values are discarded instead.
 
-        `config` overrides the topology's own settings. `sources` supplies rows to use in place of the real spouts.
-        `project` is the code directory to upload (default: the directory of the file that built the topology).
-        `progress(sent, total)` is called with byte counts. `submission` is what `rainband submit --if-changed` will
-        compare. Raises InvalidTopology, InvalidConfig, TopologyExists or VersionMismatch.
+        `name` and `config` override the topology's own name and settings. With `active=False`, its spouts start paused.
+        `sources` supplies rows to use in place of the real spouts. `project` is the code directory to upload (default:
+        the directory of the file that built the topology). `progress(sent, total)` is called with byte counts.
+        `submission` is what `rainband submit --if-changed` will compare. Raises InvalidTopology, InvalidConfig,
+        TopologyExists or VersionMismatch.
         """
         from rainband.topology.graph import checked_topology
 
@@ -113,12 +115,16 @@ class Client:
         rename_state: Mapping[str, str] | None = None,
         skip_unloadable: bool = False,
     ) -> list[Outcome]:
-        """Report what `submit` would do with each component. Nothing is paused, so live state values are not loaded."""
+        """Report what `submit` would do with each component of `topology`, without changing anything.
+
+        `replace`, `start_from`, `drop_state`, `rename_state` and `skip_unloadable` work as in `submit`. Nothing is
+        paused, so live state values are not loaded.
+        """
         adjustments = Adjustments(drop_state, rename_state or {}, skip_unloadable)
         return dry_run(self._rpc, topology, replace, start_from, adjustments)
 
     def topology(self, name: str) -> Running:
-        """Return the topology with that name. Raises TopologyNotFound."""
+        """Return a handle to the topology `name`. Raises TopologyNotFound."""
         with contextlib.suppress(TopologyUnreadable):  # return it nevertheless, so that it can be killed
             name = self._call(GetTopology(name), TopologySummary).name
         return Running(name, self._rpc)
@@ -134,16 +140,16 @@ class Client:
     def drain(
         self, supervisor: str, *, stopping: bool = False, timeout_s: Seconds = drains.TIMEOUT_S
     ) -> tuple[TopologySummary, ...]:
-        """Move all tasks and their state off a supervisor, given by id or host. Returns the topologies that were moved.
+        """Move all tasks and their state off `supervisor`, an id or a host. Returns the topologies that were moved.
 
-        Raises Refused if one of them does not fit elsewhere, and NotReached if the drain has started but not finished.
-        With `stopping`, whatever fits is moved, and the drain is lifted when the supervisor restarts.
+        Raises Refused if one of them does not fit elsewhere, and NotReached if the drain has not finished after
+        `timeout_s`. With `stopping`, whatever fits is moved, and the drain is lifted when the supervisor restarts.
         """
         request = Drain(supervisor, stopping=stopping)
         return drains.drain(self._rpc, request, in_seconds(timeout_s), SystemClock().now, threading.Event().wait)
 
     def undrain(self, supervisor: str) -> None:
-        """Allow a drained supervisor to receive tasks again."""
+        """Allow the drained `supervisor` to receive tasks again."""
         drains.drain(self._rpc, Drain(supervisor, "undo"), drains.TIMEOUT_S, SystemClock().now, threading.Event().wait)
 
     def close(self) -> None:

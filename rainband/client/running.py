@@ -134,12 +134,12 @@ def check_executor_counts(parallelism: object) -> dict[str, int]:
 
 
 class Running:
-    """A handle to the topology `name`.
+    """A handle for monitoring and controlling a running topology, returned by `submit`. `name` is the topology's name.
 
     Every method raises TopologyNotFound if the topology has been removed, and ClusterUnavailable if Nimbus does not
-    respond.
+    respond. `component` is the name of a spout or bolt; where it is optional, it selects that component only.
 
-    Methods that wait call `pause(seconds)` between requests, which either sleeps or advances a virtual `clock`.
+    Methods that wait poll Nimbus. Between requests they sleep or, with a virtual clock, advance it.
     """
 
     def __init__(
@@ -160,11 +160,11 @@ class Running:
         return f"{type(self).__name__}({self.name!r})"
 
     def show(self, component: str | None = None, *, emitted: bool = False, rows: int = 10) -> LiveView:
-        """In a notebook, display the graph, the rates and a component's newest rows, updated every second.
+        """In a notebook, display the graph, the rates and the newest `rows` of `component`, updated every second.
 
-        The rows come from `tap`, by default at the end of the topology. Evaluating the handle on its own in a cell has
-        the same effect. Any earlier display of this handle stops updating. With a virtual clock, the display is not
-        updated.
+        The rows come from `tap`, by default at the end of the topology; `emitted` is passed to it. Evaluating the
+        handle on its own in a cell has the same effect. Any earlier display of this handle stops updating. With a
+        virtual clock, the display is not updated.
         """
         view = LiveView(self, component, emitted, rows)
         if self._view is not None:
@@ -190,7 +190,7 @@ class Running:
         return self._call(GetErrors(self.name, component), Errors).errors
 
     def history(self, seconds: Seconds = 3600.0) -> tuple[HistoryPoint, ...]:
-        """What the topology did in the last `seconds`, oldest first.
+        """Return the topology's metrics over the last `seconds`, oldest first.
 
         There are at most 360 points of at least 10 s each, from the last 24 hours. There are no points for periods in
         which the topology was not running. The history is kept after the topology is removed.
@@ -225,15 +225,15 @@ class Running:
         return self._wait(is_reached, in_seconds(timeout_s), complaint, awaits_loading)
 
     def failure(self) -> str | None:
-        """Why the topology failed, as one line plus the traceback if there is one. None if it has not failed."""
+        """Return why the topology failed, as one line plus any traceback, or None if it has not failed."""
         return self.statistics().failure or None
 
     def wait_running(self, timeout_s: Seconds) -> Statistics:
-        """Wait until every worker is running, meaning that all `open` and `prepare` calls have returned."""
+        """Wait up to `timeout_s` until every worker is running: all `open` and `prepare` calls have returned."""
         return self._wait(is_running, in_seconds(timeout_s), "not all workers were running")
 
     def wait_drained(self, timeout_s: Seconds) -> Statistics:
-        """Wait until every spout has called `finish()` and no tuple is pending or queued. Raises TopologyFailed."""
+        """Wait up to `timeout_s` until all spouts have finished and no tuple is in flight. Raises TopologyFailed."""
         return self.wait_until(lambda statistics: statistics.drained, in_seconds(timeout_s), "it was not drained")
 
     def activate(self, *, accept_tables: bool = False) -> None:
@@ -248,7 +248,7 @@ class Running:
         return self._call(GetVersions(self.name), Versions).lineage
 
     def table_notes(self) -> list[str]:
-        """How starting from older state affects the topology's tables: which are rewritten, and which may be wrong."""
+        """Describe how starting from older state affects the sinks' tables: which are rewritten, which may be wrong."""
         return table_notes(self._control, self.name)
 
     def deactivate(self) -> None:
@@ -262,12 +262,13 @@ class Running:
         wait_s: Seconds | None = None,
         timeout_s: Seconds | None = None,
     ) -> Statistics:
-        """Change the number of workers, or of executors per component. With neither, redistribute the load.
+        """Change the number of `workers`, or the `parallelism` of components. With neither, redistribute the load.
 
-        Spouts pause until nothing is pending, for at most `wait_s` seconds (default: the message timeout). A bolt task
-        that moves to another worker is prepared again and keeps its state, but loses its other attributes. Returns when
-        the new assignment is running. Raises NotReached if that takes more than `timeout_s` seconds (default: the wait
-        plus 45 s, after large state has been copied), and UsageError if an argument is not a number.
+        `parallelism` maps components to executor counts. Spouts pause until nothing is pending, for at most `wait_s`
+        seconds (default: the message timeout). A bolt task that moves to another worker is prepared again and keeps its
+        state, but loses its other attributes. Returns when the new assignment is running. Raises NotReached if that
+        takes more than `timeout_s` seconds (default: the wait plus 45 s, after large state has been copied), and
+        UsageError if an argument is not a number.
 
         A component gets more tasks if it would otherwise have fewer tasks than executors. All workers then restart,
         from a savepoint or from the spouts' positions. If that is impossible, Refused is raised and the topology keeps
@@ -293,7 +294,7 @@ class Running:
         return after
 
     def savepoint(self, path: Path | str, wait_s: Seconds | None = None) -> Checkpoint:
-        """Write a snapshot of the topology to one file: state, timers, open windows and positions.
+        """Write a snapshot of the topology to the file `path`: state, timers, open windows and positions.
 
         Spouts pause until no tuple is in flight, for at most `wait_s` seconds (default: the message timeout). Any
         tuples still in flight after that are included in the file. The topology then resumes. Another topology can
@@ -383,7 +384,7 @@ class Running:
             self._pause(SHUTDOWN_POLL_S)
 
     def wait_replaced(self, topology_id: str, timeout_s: Seconds | None = None) -> Statistics:
-        """Wait until the topology with this id, submitted with `replace`, has taken over from the old one.
+        """Wait until the topology `topology_id`, submitted with `replace`, has taken over from the old one.
 
         Raises NotReached if that takes more than `timeout_s` seconds (default: the wait plus 30 s). The replacement
         continues regardless.
@@ -410,9 +411,10 @@ class Running:
     ) -> Version:
         """Roll the topology back to version `to` (default: the previous one), and return that version.
 
-        The old code resumes with the current state, as in `Client.submit(replace=True)`. `with_state` also restores the
-        state and positions that the version ended with, so sinks repeat all results since then. The spouts run even if
-        the topology was deactivated, unless `active` is False. If Refused is raised, nothing has changed.
+        The old code resumes with the current state, as in `Client.submit(replace=True)`, which also describes `wait_s`,
+        `drop_state` and `rename_state`. `with_state` also restores the state and positions that the version ended with,
+        so sinks repeat all results since then. The spouts run even if the topology was deactivated, unless `active` is
+        False. If Refused is raised, nothing has changed.
         """
         if with_state and (drop_state or rename_state):
             raise UsageError("a version's own state needs no dropping or renaming", "Remove these options")
@@ -444,7 +446,7 @@ class Running:
         return kept.version
 
     def state(self, component: str, *key: Any, timeout_s: Seconds = STATE_S) -> dict[str, Any]:
-        """Return a bolt's state for a key, by attribute, or `{}` if it has none.
+        """Return the state of the bolt `component` for `key`, by attribute, or `{}` if it has none.
 
         Pass every part of the key, followed by the window's start for windowed state. Pass no key for `global_grouping`
         and for shared state. If this program has not imported the values' classes, the values are returned in their
@@ -460,12 +462,15 @@ class Running:
 
         Keys are read page by page while the topology runs, and the scan continues after a crash or a deploy. A key that
         has state throughout the scan is returned exactly once. `masked` hides the fields in `topology.tap.mask`. In
-        other respects, it works like `state`.
+        other respects, including `timeout_s`, it works like `state`.
         """
         return self.state_reader(component, masked=masked, timeout_s=in_seconds(timeout_s)).scan()
 
     def state_reader(self, component: str, *, masked: bool, timeout_s: Seconds, as_json: bool = False) -> StateReader:
-        """The reader that `state` and `scan` use."""
+        """Return the reader behind `state` and `scan`, which describe `masked` and `timeout_s`.
+
+        With `as_json`, it returns values in their JSON form.
+        """
         timeout_s = in_seconds(timeout_s)
         showing = Showing(as_json, masked)
         return StateReader(self._control, self._clock.now, self._pause, self.name, component, showing, timeout_s)
@@ -530,7 +535,7 @@ class Running:
         return joined_profiles(self._ask_workers(question, question.seconds + ANSWERS_S).values())
 
     def set_log_level(self, level: LogLevel, for_s: Seconds = 600.0, logger: str = "") -> dict[str, str]:
-        """Change the level of a logger in all workers for a limited time (default: the root logger).
+        """Set `logger` (default: the root logger) to `level` in all workers, for `for_s` seconds.
 
         Returns its new level by worker ("host:port pid N"). A duration of 0 restores the original level. Workers that
         start later are not affected.
@@ -540,8 +545,7 @@ class Running:
         return {worker: answer.level for worker, answer in found.items() if isinstance(answer, CurrentLogLevel)}
 
     def trace(self, count: int = 10, timeout_s: Seconds = ANSWERS_S) -> Trace:
-        """The `count` rows that have been pending the longest, each with the tasks where its tuples are waiting, and
-        why.
+        """Find the `count` rows that have been pending the longest, and where and why their tuples are waiting.
 
         Workers have `timeout_s` seconds to respond. One that does not, for example because a call in it never returns,
         is listed in `silent`.

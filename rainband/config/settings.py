@@ -28,7 +28,7 @@ PER_SECOND = {"seconds": 1, "milliseconds": 1000}  # the units of the settings t
 
 
 class Config(Mapping[str, Any]):
-    """Immutable settings. Every known key has a value; `explicit` contains only those that were set explicitly.
+    """An immutable mapping of settings. Every known key has a value; `explicit` contains only those that were set.
 
     A Config copies all values, so a task can modify what it reads from `app` without affecting other tasks.
     """
@@ -36,14 +36,14 @@ class Config(Mapping[str, Any]):
     __slots__ = ("_values", "explicit")
 
     def __init__(self, values: Mapping[str, object] | None = None) -> None:
-        """Raises InvalidConfig if a key is unknown or a value is not allowed."""
+        """`values` overrides the defaults. Raises InvalidConfig if a key is unknown or a value is not allowed."""
         self.explicit: Mapping[str, Any] = MappingProxyType(validated(values or {}))
         self._values = {**DEFAULTS, **self.explicit}
         self._values[APP] = copy.deepcopy(self._values[APP])
 
     @staticmethod
     def layer(*layers: Mapping[str, object]) -> Config:
-        """Combine several layers. Later ones take precedence, and `app` is merged key by key. Raises InvalidConfig."""
+        """Combine `layers`. Later ones take precedence, and `app` is merged key by key. Raises InvalidConfig."""
         merged: dict[str, object] = {}
         for values in layers:
             checked = validated(values)

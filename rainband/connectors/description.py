@@ -13,7 +13,7 @@ BASES = {"spout": "rainband.sources:SourceSpout", "sink": "rainband:Sink", "tabl
 
 
 class Option(NamedTuple):
-    """Describes how the editor displays a connector option."""
+    """The `label` and the `help` text with which the editor displays a connector option."""
 
     label: str
     help: str = ""
@@ -67,7 +67,7 @@ class Connector:
                 raise UsageError(f"the option {name} is described by {option!r:.80}", 'Write Option("Label", "Help.")')
 
     def load(self, role: Literal["spout", "sink", "table"]) -> Any:
-        """Import the requested class, if the connector has one. Raises UsageError."""
+        """Import the class for `role`, or return None if the connector has none. Raises UsageError."""
         if not (path := getattr(self, role)):
             return None
         try:

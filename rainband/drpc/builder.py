@@ -47,7 +47,7 @@ class Step:
 
 
 class LinearDRPCTopologyBuilder:
-    """Builds the topology that computes `function`.
+    """Builds a chain of bolts that computes the DRPC `function`. `config` holds the topology's settings.
 
     The first bolt receives the fields `id` and `args`. Every bolt must emit the id as its first value, and the last
     bolt must emit `[id, result]` once.
@@ -59,7 +59,7 @@ class LinearDRPCTopologyBuilder:
         self._steps: list[Step] = []
 
     def add_bolt(self, bolt: Bolt | BatchBolt, parallelism: int = 1) -> Step:
-        """Append a step. Raises InvalidTopology."""
+        """Append `bolt` with `parallelism` executors, and return its step. Raises InvalidTopology."""
         kind = type(bolt).__name__
         if isinstance(bolt, BatchBolt):
             if any(map(inspect.iscoroutinefunction, (bolt.prepare, bolt.execute, bolt.finish_batch))):

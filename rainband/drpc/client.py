@@ -66,7 +66,7 @@ class Server:
 
 
 class DRPCClient:
-    """A client for the DRPC server at `address`, which is HOST:PORT or a URL. It is thread-safe."""
+    """A thread-safe client for the DRPC server at `address`, HOST:PORT or a URL. `token` is sent as a bearer token."""
 
     def __init__(self, address: str = DEFAULT, *, token: str | None = None) -> None:
         self.address = address
@@ -75,7 +75,10 @@ class DRPCClient:
         weakref.finalize(self, _close_all, self._idle)
 
     def execute(self, function: str, args: str, timeout_s: Seconds = 30) -> str:
-        """Call a function and return its result. Raises DRPCError (DRPCTimeout, DRPCBusy), NotAllowed or UsageError."""
+        """Call `function` with the string `args`, and wait up to `timeout_s` for its result.
+
+        Raises DRPCError (DRPCTimeout, DRPCBusy), NotAllowed or UsageError.
+        """
         timeout_s = in_seconds(timeout_s)
         path, patience_s = _path_of(function, args, timeout_s), timeout_s + GRACE_S
         with self._server.named_in_errors():
@@ -100,6 +103,7 @@ class DRPCClient:
         return response.status, body
 
     def close(self) -> None:
+        """Close the client's idle connections."""
         _close_all(self._idle)
 
     def __enter__(self) -> Self:
@@ -110,13 +114,16 @@ class DRPCClient:
 
 
 class AsyncDRPCClient:
-    """The asyncio version of `DRPCClient`. Each call opens its own connection, so there is nothing to close."""
+    """The asyncio version of `DRPCClient`, with the same `address` and `token`.
+
+    Each call opens its own connection, so there is nothing to close.
+    """
 
     def __init__(self, address: str = DEFAULT, *, token: str | None = None) -> None:
         self._server = Server.at(address, token)
 
     async def execute(self, function: str, args: str, timeout_s: Seconds = 30) -> str:
-        """The async version of `DRPCClient.execute`."""
+        """Call `function` with `args`, and await its result for up to `timeout_s`, like `DRPCClient.execute`."""
         timeout_s = in_seconds(timeout_s)
         server, path, body = self._server, _path_of(function, args, timeout_s), args.encode()
         headers = server.headers | {"content-length": str(len(body)), "connection": "close"}
@@ -134,7 +141,10 @@ class AsyncDRPCClient:
 
 
 class LocalDRPC(DRPCClient):
-    """A DRPC server on a free loopback port, plus a client, for tests. Pass its `address` to `create_topology`."""
+    """A DRPC server on a free loopback port, plus a client, for tests. Pass its `address` to `create_topology`.
+
+    Beyond `max_waiting` concurrent requests, calls raise DRPCBusy.
+    """
 
     def __init__(self, *, max_waiting: int = 1000) -> None:
         from rainband.drpc.server import DRPCServer

@@ -20,7 +20,8 @@ REQUEST_ID = re.compile(r"\d+-[0-9a-f]{16}-\d+")
 class BatchBolt:
     """A step that sees all the tuples of a request before it finishes. Each task makes a deep copy per request.
 
-    `id` is the request id, which must be the first value of every tuple that you emit.
+    `id` is the request id, which must be the first value of every tuple that you emit. `outputs` and `blocking` work
+    like the attributes of a Bolt.
     """
 
     outputs: Sequence[str] = ()
@@ -38,7 +39,7 @@ class BatchBolt:
         """Called after the request's last tuple, in every task that could have received one."""
 
     def emit(self, values: Sequence[object]) -> Sequence[int]:
-        """Emit from `execute` or `finish_batch`."""
+        """Emit a tuple of `values` from `execute` or `finish_batch`, and return the receiving tasks."""
         raise EmitRefused(f"{type(self).__name__} is not running", "Add it to a LinearDRPCTopologyBuilder")
 
 

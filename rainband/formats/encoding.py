@@ -36,7 +36,7 @@ def checked_format(who: str, format: Format | None, kinds: tuple[type[Format], .
 
 
 class MessageEncoder:
-    """Encodes each tuple as one message. `topic` determines the subject in a schema registry.
+    """Encodes each tuple as one message in `format`. `topic` determines the subject in a schema registry.
 
     `beside` lists fields that are also sent in another way, for example as the key. They are left out if the schema
     lacks them. `Lines` and `Raw` write a single field: the tuple's only field, or the only one that is not in `beside`.

@@ -51,10 +51,7 @@ def json_value(value: Any, times: str | None = None) -> Any:
 
 
 def text_of(value: object) -> str:
-    """Return a value's JSON representation as text, without surrounding quotes.
-
-    Raises the same errors as `json_value`.
-    """
+    """Return `value` as JSON text, without surrounding quotes. Raises the same errors as `json_value`."""
     converted = json_value(value)
     return converted if type(converted) is str else json.dumps(converted)
 

@@ -44,7 +44,7 @@ class Json(Format):
 
 @dataclass(frozen=True, kw_only=True)
 class Csv(Format):
-    """Delimited text. When reading, options that are left as None are detected from the file.
+    """Text whose columns are separated by `delimiter`. When reading, options left as None are detected from the file.
 
     `decimal` is "." or ",". `day_first` disambiguates dates such as 03/04/2026, and `time_format` is a strptime format
     for all other dates. With `header=False`, columns are mapped to fields by position. With `escape_formulas`, a sink

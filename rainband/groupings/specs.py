@@ -38,7 +38,7 @@ class CustomGrouping:
         """
 
     def choose_tasks(self, values: tuple[Any, ...]) -> Sequence[int]:
-        """Return the ids in `tasks` that should receive a tuple with these values.
+        """Return the ids in `tasks` that should receive a tuple with these `values`.
 
         Always return a list, even for a single task. An empty list drops the tuple.
         """

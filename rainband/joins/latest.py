@@ -117,9 +117,9 @@ class LatestBolt(StatefulBolt, operator=LatestOperator):
     """
 
     side: str | tuple[str, str] = ""
-    """The input that has the versions of the value: a component, or a pair (component, stream)."""
+    """The input that supplies new versions of the value: a component, or a pair (component, stream)."""
     latest: Any = None
-    """What `load` has returned for the newest tuple of `side`."""
+    """The result of `load` for the newest tuple of `side`."""
 
     _newest = State[Any](None, shared=True)
     _version = State(0, shared=True)

@@ -20,16 +20,16 @@ class TableJoin(StatefulBolt):
     """What both bolts share. They differ in the order in which `execute` gets the tuples."""
 
     table: str | tuple[str, str] = ""
-    """The input that has the table's rows: a component, or a pair (component, stream)."""
+    """The input that supplies the table's rows: a component, or a pair (component, stream)."""
     delete_if: Mapping[str, object] = {}
-    """A row of the table with these values removes its key, such as {"op": "delete"} for PostgresChanges."""
+    """The field values that mark a table row as a deletion of its key, such as {"op": "delete"} for PostgresChanges."""
     match_none: bool = True
-    """If False, a key that has None in it finds no row, as in SQL."""
+    """Whether None matches None. If False, a key that contains None matches no row, as in SQL."""
 
     row = State[Tuple | None](None)
 
     def match(self, tup: Tuple, row: Tuple | None, /) -> None:
-        """Called for each tuple of the other inputs, with the row for its key or None."""
+        """Called for each tuple of the other inputs, with the table's `row` for its key, or None."""
         raise NotImplementedError(f"{type(self).__name__} must define match(self, tup, row)")
 
     @cached_property
@@ -63,7 +63,7 @@ class TableJoin(StatefulBolt):
 
 
 class LatestJoinBolt(TableJoin):
-    """Calls `match` for each tuple, with the most recently received row for its key.
+    """A stream-table join, which calls `match` for each tuple with the most recently received row for its key.
 
     Subscribe to the `table` and the other inputs by the same key. Tuples from the other inputs wait until the table has
     caught up. The table's event time does not hold back the watermark.
@@ -150,7 +150,7 @@ class AsofOperator(Operator):
 
 
 class AsofJoinBolt(TableJoin, operator=AsofOperator):
-    """Calls `match` for each tuple, with the row for its key that was valid at the tuple's event time.
+    """A temporal join, which calls `match` for each tuple with the table row that was valid at its event time.
 
     Subscribe to the `table` and the other inputs by the same key, and set `lateness_s`. A tuple waits until the
     watermarks of all inputs have passed its time.

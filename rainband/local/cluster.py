@@ -150,13 +150,14 @@ class LocalCluster:
         rename_state: Mapping[str, str] | None = None,
         skip_unloadable: bool = False,
     ) -> LocalRunning:
-        """Start a topology.
+        """Start `topology`, and return a handle to it.
 
-        `config` overrides its own settings. `sources` supplies rows to use in place of the real spouts.
+        `name` and `config` override its own name and settings. `sources` supplies rows to use in place of the real
+        spouts.
 
         With `replace`, it takes over from the running topology with the same name. With `start_from`, it resumes from a
-        savepoint. These options, `drop_state`, `rename_state` and `skip_unloadable` work as in `Client.submit`. Raises
-        InvalidTopology, InvalidConfig or TopologyExists.
+        savepoint. These options, `active`, `wait_s`, `drop_state`, `rename_state` and `skip_unloadable` work as in
+        `Client.submit`. Raises InvalidTopology, InvalidConfig or TopologyExists.
 
         >>> builder = TopologyBuilder("words")
         >>> builder.set_spout("words", IterableSpout([], outputs=["word"]))
@@ -194,13 +195,13 @@ class LocalCluster:
         return running
 
     def topology(self, name: str) -> LocalRunning:
-        """Return the running topology with that name. Raises TopologyNotFound."""
+        """Return a handle to the running topology `name`. Raises TopologyNotFound."""
         running = LocalRunning(self, name)
         running.summary()
         return running
 
     def advance(self, seconds: Seconds) -> None:
-        """Advance virtual time, running everything that falls due. Raises UsageError without a virtual clock."""
+        """Advance virtual time by `seconds`, running all that falls due. Raises UsageError in real time."""
         seconds = in_seconds(seconds)
         if seconds < 0:
             raise UsageError(f"cannot advance the clock by {seconds} s: time only moves forward")
@@ -209,8 +210,9 @@ class LocalCluster:
         self.raise_error()
 
     def run(self, seconds: Seconds, until: Callable[[Engine], bool] | None = None) -> bool:
-        """Like `advance`, but returns True as soon as `until(engine)` is true, and does not raise errors from user
-        code.
+        """Advance virtual time by up to `seconds`, and return True as soon as `until(engine)` is true.
+
+        Unlike `advance`, it does not raise errors from user code.
         """
         self._check_open()
         driver = self._driver
@@ -231,6 +233,7 @@ class LocalCluster:
 
     @property
     def clock(self) -> VirtualClock | SystemClock:
+        """The cluster's clock: a virtual one, or the system's."""
         return self._driver.clock if isinstance(self._driver, VirtualDriver) else SystemClock()
 
     def kill_worker(
@@ -238,8 +241,8 @@ class LocalCluster:
     ) -> Slot:
         """Kill the worker on `port`, or one that runs `component`, or any worker, as `kill -9` would. Returns its slot.
 
-        Its components are not closed, and its tuples are lost. A new worker replaces it. Raises UsageError if there is
-        no such worker.
+        `topology` limits the choice to that topology. The worker's components are not closed, and its tuples are lost.
+        A new worker replaces it. Raises UsageError if there is no such worker.
         """
         self._check_open()
         if self._processes is not None:
@@ -247,17 +250,14 @@ class LocalCluster:
         return self.do(lambda engine: _kill_worker(engine, component, port, topology))
 
     def kill_host(self, name: str = "local-2") -> None:
-        """Kill a supervisor and all its workers, as if the machine had lost power.
-
-        Nimbus reassigns its work after 30 s.
-        """
+        """Kill the supervisor `name` and its workers, as in a power failure. Nimbus reassigns its work after 30 s."""
         self._check_open()
         if self._processes is not None:
             raise UsageError("kill_host does not work with processes=True")
         self.do(lambda engine: engine.kill_host(name))
 
     def call(self, request: Request) -> Response:
-        """Send a request to Nimbus and return the response.
+        """Send `request` to Nimbus and return the response.
 
         Raises a RainbandError if the request is rejected. With `raise_errors`, it also raises errors from user code.
         """
@@ -270,7 +270,7 @@ class LocalCluster:
         return answer
 
     def pause(self, seconds: Seconds) -> None:
-        """Let virtual or real time pass, whichever this cluster uses."""
+        """Let `seconds` of virtual or real time pass, whichever this cluster uses."""
         seconds = in_seconds(seconds)
         if self._driver is not None:
             self._driver.pause(seconds)
@@ -285,10 +285,7 @@ class LocalCluster:
         return self._driver.do(function)
 
     def submitted(self, name: str) -> SubmittedTopology:
-        """What this cluster records about a topology outside Nimbus, even after it has ended.
-
-        Raises TopologyNotFound.
-        """
+        """Return this cluster's record of the topology `name`, even after it has ended. Raises TopologyNotFound."""
 
         def find(engine: Engine) -> SubmittedTopology:
             found = [submitted for submitted in engine.submitted_topologies.values() if submitted.topology.name == name]
@@ -346,14 +343,17 @@ class Submitting:
 
 
 class LocalRunning(Running):
-    """A topology in a LocalCluster. With `record=True`, it also records what every component did."""
+    """A handle to a topology in a LocalCluster. With `record=True`, it also records what every component did.
+
+    `component` is the name of a spout or bolt, and `stream` is one of its output streams.
+    """
 
     def __init__(self, cluster: LocalCluster, name: str) -> None:
         super().__init__(name, cluster, clock=cluster.clock, pause=cluster.pause)
         self._cluster = cluster
 
     def history(self, seconds: Seconds = 3600.0) -> tuple[HistoryPoint, ...]:
-        """Not available in a LocalCluster."""
+        """Raise UsageError regardless of `seconds`, because a LocalCluster keeps no history."""
         seconds = in_seconds(seconds)
         raise UsageError("a LocalCluster keeps no history", "Call statistics() when you need the numbers")
 
@@ -410,7 +410,10 @@ class LocalRunning(Running):
         return self._cluster.do(find)
 
     def state(self, component: str, *key: Any, timeout_s: Seconds = STATE_S) -> dict[str, Any]:
-        """A bolt's state for a key, by attribute, or `{}` if it has none. For a window, append its start to the key."""
+        """Return a bolt's state for `key`, by attribute, or `{}`. For a window, append its start to the key.
+
+        `timeout_s` works as in `Running.state`, and applies only with `processes=True`.
+        """
         if self._cluster.has_processes:
             return super().state(component, *key, timeout_s=in_seconds(timeout_s))
         self.check_component(component)

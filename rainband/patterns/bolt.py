@@ -12,21 +12,21 @@ from rainband.patterns.pattern import Pattern
 
 
 class PatternBolt(StatefulBolt, operator=PatternOperator):
-    """Calls `match` for each match of `pattern`.
+    """A bolt that detects `pattern` in each key's tuples, and calls `match` for each match.
 
-    Pass the options as arguments, or set them as attributes of a subclass.
-
-    Conditions receive tuples in event-time order. A match's key is a tuple only if it consists of several fields.
+    Pass the options as arguments, or set them as attributes of a subclass. `lateness_s` is how far out of order the
+    input may be. Conditions receive tuples in event-time order. A match's key is a tuple only if it consists of several
+    fields.
     """
 
     pattern: Pattern
     within_s: Seconds
-    """The most seconds from the first element of a match to its last, inclusive."""
+    """The maximum time from the first element of a match to its last, inclusive."""
     overlap: bool = False
-    """If True, a match does not end the other attempts of its key."""
+    """Whether matches may overlap. If False, a match discards the key's other partial matches."""
     max_attempts: int = 1000
-    """How many attempts one key may have. Up to 100 times as many count as one if they are at the same point of the
-    pattern, unless a condition gets the match. The first element of an attempt that is given up is a dead letter."""
+    """The maximum number of partial matches per key. Those at the same point of the pattern count as one, up to 100
+    times this limit, unless a condition receives the match. If one is dropped, its first element is dead-lettered."""
 
     outputs: Any = ("key", "start", "end", "elements")
     in_order = True

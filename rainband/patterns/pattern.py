@@ -31,10 +31,11 @@ class PatternStep:
 
 
 class Pattern:
-    """A sequence whose first step, `name`, matches elements for which `condition` is true. Raises InvalidTopology.
+    """A sequence of events to detect, built step by step. Raises InvalidTopology.
 
-    `times` is the number of elements that a step matches: either a number or (min, max), where max may be None for no
-    limit. A condition with two required parameters also receives the partial `Match`. Each method returns a new
+    The constructor creates the first step. Each step has a `name`, and matches elements for which its `condition` is
+    true. `times` is the number of elements that a step matches: either a number or (min, max), where max may be None
+    for no limit. A condition with two required parameters also receives the partial `Match`. Each method returns a new
     pattern.
 
     >>> log = [{"user": "ann", "ok": ok, "at": at} for at, ok in enumerate([False, False, True])]
@@ -58,7 +59,7 @@ class Pattern:
         return self._with(_step(name, condition, times, is_strict=True))
 
     def without(self, condition: Condition) -> Pattern:
-        """Discard a partial match if such an element occurs.
+        """Discard a partial match if an element satisfies `condition`.
 
         This applies from the first element of the previous step until the next step begins. At the end of a pattern, it
         delays the match until `within_s` has elapsed.

@@ -99,7 +99,7 @@ class FileSink(Sink):
                 stage.roll()
 
     def read_back(self, fields: Sequence[str], rows_max: int) -> Iterator[dict[str, Any]] | None:
-        """Not supported for URLs, where each listing of the folder may cost money."""
+        """Return up to `rows_max` rows with these `fields`, or None for a URL, where listings may cost money."""
         folder = str(self.folder).removeprefix("file://")
         if "://" in folder or not isinstance(self.__format, READABLE) or type(self).write is not FileSink.write:
             return None

@@ -24,9 +24,9 @@ ANSWER_BYTES_MAX = 1 << 16  # a longer answer is not read to its end
 
 
 class HttpSink(MessageSink):
-    """Posts up to `batch_rows` tuples at a time, as a JSON array or in `format`.
+    """Sends tuples to an HTTP endpoint at `url`, up to `batch_rows` at a time, as a JSON array or in `format`.
 
-    With a batch size of 1, it posts single objects.
+    With a batch size of 1, it sends single objects. `method` is the HTTP method, and `timeout_s` limits each request.
 
     A retried request carries the same `Idempotency-Key`. If the response status is in `refusals`, the batch is split in
     half repeatedly until the rejected rows are isolated, and these are dead-lettered. After any other failure, rows

@@ -32,7 +32,7 @@ RIVAL_S = 0.5
 
 
 class MqttSink(MessageSink):
-    """Publishes each tuple at least once, with QoS 1. In `topic`, "{name}" is replaced by the value of that field.
+    """Publishes each tuple to an MQTT `topic` at least once, with QoS 1. "{name}" is replaced by that field's value.
 
     `url` has the form `mqtt://user:password@host`. Alternatively, `secret` names a secret that contains the URL.
     `mqtts://` connects over TLS, using the certificate files in `tls`. Messages are JSON objects unless you set

@@ -24,10 +24,10 @@ NO_STREAM = "no stream stores this subject. Create one, or add the subject to on
 
 
 class NatsSink(MessageSink):
-    """Publishes each tuple to the JetStream stream that stores `subject`, in which "{name}" stands for a field's value.
+    """Publishes each tuple to the NATS JetStream stream that stores `subject`.
 
-    Each message has a `Nats-Msg-Id`, so the stream discards a repeat within its duplicate window. Messages are JSON
-    objects unless you set `format`.
+    In `subject`, "{name}" is replaced by the value of that field. Each message has a `Nats-Msg-Id`, so the stream
+    discards a repeat within its duplicate window. Messages are JSON objects unless you set `format`.
 
     `url` has the form `nats://user:password@host:4222` or `nats://token@host`. Alternatively, `secret` names a secret
     that contains the URL. `tls://` connects over TLS, using the certificate files in `tls`. `credentials` is the path

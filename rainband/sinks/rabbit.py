@@ -24,12 +24,12 @@ TOO_LARGE = re.compile(r"is larger than (?:configured )?max size (\d+)")
 
 
 class RabbitSink(MessageSink):
-    """Publishes each tuple at least once as a persistent message, to `queue`, or to `exchange` with `routing_key`.
+    """Publishes each tuple to RabbitMQ at least once, as a persistent message.
 
-    In both, "{name}" is replaced by the value of that field. `url` has the form `amqp://user:password@host/vhost`.
-    Alternatively, `secret` names a secret that contains the URL. `amqps://` connects over TLS, using the certificate
-    files in `tls`. Messages are JSON objects unless you set `format`. A republished message keeps the same
-    `message_id`.
+    It goes to `queue`, or to `exchange` with `routing_key`. In a queue or routing key, "{name}" is replaced by the
+    value of that field. `url` has the form `amqp://user:password@host/vhost`. Alternatively, `secret` names a secret
+    that contains the URL. `amqps://` connects over TLS, using the certificate files in `tls`. Messages are JSON objects
+    unless you set `format`. A republished message keeps the same `message_id`.
     """
 
     delivery_guarantee = "each row is published at least once, and a repeat has the same message_id"

@@ -66,7 +66,7 @@ Command = tuple[Any, ...]
 
 
 class RedisSink(TableSink):
-    """Appends each tuple exactly once to the stream `name`. With `key`, it updates the hash `name:KEY` instead.
+    """Appends each tuple exactly once to the Redis stream `name`. With `key`, it updates the hash `name:KEY` instead.
 
     `url` has the form `redis://:password@host/0`. Alternatively, `secret` names a secret that contains the URL.
     `rediss://` connects over TLS, using the certificate files in `tls`. Each field of the tuple becomes a Redis field;

@@ -49,7 +49,7 @@ def encode_batch(
 ) -> Encoded:
     """Return `encode(tups)`, or raise FailTuple with all tuples that cannot be encoded.
 
-    `encode` must not write anything.
+    `encode` must not write anything. `reason_of` works as in `find_refused`.
     """
     try:
         return encode(tups)

@@ -57,8 +57,9 @@ class GeneratedSpout(SourceSpout[Model]):
     `outputs` or `of`. Values are derived from the field's name and type, the `seed` and the row number. `choices`
     overrides the values of individual fields with a list, a range, or a string such as "tea, jam" or "1..100".
 
-    The first datetime field is the event time, which starts now or at `start`. The rate defaults to 10. If you set
-    `rows` but no rate, all rows are emitted immediately, and event time starts on 2025-01-01.
+    Unless you set `event_time`, the first datetime field is the event time, which starts now or at `start`. The rate
+    defaults to 10. If you set `rows` but no rate, all rows are emitted immediately, and event time starts on
+    2025-01-01.
 
     >>> builder = TopologyBuilder("prices")
     >>> builder.set_spout("prices", GeneratedSpout(outputs=["id", "item"], choices={"item": ["tea"]}, rows=2))

@@ -32,7 +32,7 @@ class IterableSpout(SourceSpout[Model]):
     """Emits `items`: a collection, a data frame, or a function that returns an iterator or an async iterator.
 
     Each item is a dict, a model, a sequence of values, or the value of the only field. A single task reads all items,
-    in order.
+    in order. `outputs`, `of`, `format` and `event_time` work as in `SourceSpout`.
 
     A collection is processed exactly once. A function is called again if it raises or its worker dies. If it returns
     the same items each time, pass `repeatable=True`: items that were already read are then skipped, which makes it

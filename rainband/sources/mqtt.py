@@ -27,13 +27,13 @@ WEEK_S = 7 * 24 * 3600
 
 
 class MqttSpout(MessageSpout[Model]):
-    """Subscribes with QoS 1 to one or more `topic` filters, and acknowledges each message once its row is safe.
+    """Subscribes with QoS 1 to one or more MQTT `topic` filters, and acknowledges each message once its row is safe.
 
     `url` has the form `mqtt://user:password@host`. Alternatively, `secret` names a secret that contains the URL.
-    `mqtts://` connects over TLS, using the certificate files in `tls`. Messages are JSON objects unless you set
-    `format`. `metadata` can add the fields "topic", "qos" or "retain". While the spout is disconnected, the broker
-    keeps the session for `client_id` for `session_s`. It sends up to `in_flight` unacknowledged messages. With
-    `version="3.1.1"`, the broker's own settings determine both limits.
+    `mqtts://` connects over TLS, using the certificate files in `tls`. `outputs`, `of` and `event_time` work as in
+    `SourceSpout`. Messages are JSON objects unless you set `format`. `metadata` can add the fields "topic", "qos" or
+    "retain". While the spout is disconnected, the broker keeps the session for `client_id` for `session_s`. It sends up
+    to `in_flight` unacknowledged messages. With `version="3.1.1"`, the broker's own settings determine both limits.
     """
 
     def __init__(

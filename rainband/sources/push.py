@@ -28,12 +28,14 @@ class PushSource(SourceSpout[Model]):
     """Emits the rows that your program passes to `put`, from any thread or coroutine. It cannot run on a cluster.
 
     With `outputs` or `of`, a row is a dict, a model or a sequence of values. Otherwise, the whole row is emitted in the
-    field `value`. Rows are kept until they are safe, so they survive a deploy or the loss of a worker. Closing the
-    LocalCluster finishes processing them, but if this process crashes, the rows since the last checkpoint are lost.
+    field `value`. `event_time` works as in `SourceSpout`, and `size` limits the number of unread rows. Rows are kept
+    until they are safe, so they survive a deploy or the loss of a worker. Closing the LocalCluster finishes processing
+    them, but if this process crashes, the rows since the last checkpoint are lost.
     """
 
     _is_in_memory = True  # so `run_topology` lets it run
     not_on_cluster = ONLY_HERE, USE_WEBHOOK
+    """The error message and the fix that `submit` shows if the topology is sent to a cluster."""
 
     def __init__(
         self,
@@ -52,7 +54,7 @@ class PushSource(SourceSpout[Model]):
             self.event_time = partial(_time_of, event_time) if self.is_whole else event_time
 
     def put(self, row: Any) -> Room:
-        """Pass a row to the job, blocking while more than `size` rows are unread. In a coroutine, `await` it.
+        """Pass `row` to the job, blocking while more than `size` rows are unread. In a coroutine, `await` it.
 
         Raises UsageError if called after `end`, or after waiting 30 s with no job running.
         """

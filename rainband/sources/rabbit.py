@@ -18,12 +18,13 @@ PREFETCH_MAX = 65_535
 
 
 class RabbitSpout(MessageSpout[Model]):
-    """Reads `queue`, which must exist, with at-least-once delivery. Each message is acknowledged once its row is safe.
+    """Reads an existing RabbitMQ `queue` at least once. Each message is acknowledged once its row is safe.
 
     `url` has the form `amqp://user:password@host/vhost`. Alternatively, `secret` names a secret that contains the URL.
-    `amqps://` connects over TLS, using the certificate files in `tls`. Messages are JSON objects unless you set
-    `format`. `metadata` can add the fields "routing_key", "exchange", "redelivered", "headers", "message_id" or
-    "timestamp". Each task is a consumer with up to `prefetch` unacknowledged messages.
+    `amqps://` connects over TLS, using the certificate files in `tls`. `outputs`, `of` and `event_time` work as in
+    `SourceSpout`. Messages are JSON objects unless you set `format`. `metadata` can add the fields "routing_key",
+    "exchange", "redelivered", "headers", "message_id" or "timestamp". Each task is a consumer with up to `prefetch`
+    unacknowledged messages.
     """
 
     def __init__(

@@ -25,15 +25,15 @@ COUNT_MAX = 10_000  # Redis serves nobody else meanwhile
 
 
 class RedisStreamSpout(MessageSpout[Model]):
-    """Reads a `stream`, or a list of streams, exactly once.
+    """Reads a Redis `stream`, or a list of streams, exactly once.
 
     Entries that were trimmed before they were read are reported.
 
     `url` has the form `redis://:password@host/0`. Alternatively, `secret` names a secret that contains the URL.
-    `rediss://` connects over TLS, using the certificate files in `tls`. An entry's fields become the row's fields; with
-    `format`, the row is instead decoded from the entry's `field`. `metadata` can add the fields "entry_id", "stream" or
-    "timestamp". `start` specifies where to start reading: "earliest", "latest", a datetime, or an entry id to start
-    after.
+    `rediss://` connects over TLS, using the certificate files in `tls`. `outputs`, `of` and `event_time` work as in
+    `SourceSpout`. An entry's fields become the row's fields; with `format`, the row is instead decoded from the entry's
+    `field`. `metadata` can add the fields "entry_id", "stream" or "timestamp". `start` specifies where to start
+    reading: "earliest", "latest", a datetime, or an entry id to start after.
     """
 
     def __init__(

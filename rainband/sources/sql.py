@@ -44,13 +44,15 @@ TABLES = re.compile(r'\b(?:from|join)\s+([\w."`]+)', re.IGNORECASE)
 
 
 class SqlSpout(SourceSpout[Model]):
-    """Runs `query` once, and finishes.
+    """Reads the result of a SQL `query` from a database, either once or by polling.
 
-    With `growing`, it instead polls every `poll_s` for rows with higher values in that column.
+    By default, it runs the query once and finishes. With `growing`, it instead polls every `poll_s` for rows with
+    higher values in that column.
 
     `growing` is a column of the result, such as an id or a last-modified time, or a list of columns. A row that is
     committed after a row with a higher value has been read is not emitted, but is reported as a gap. `url` is a
-    SQLAlchemy URL. Alternatively, `secret` names a secret that contains the URL.
+    SQLAlchemy URL. Alternatively, `secret` names a secret that contains the URL. `outputs`, `of` and `event_time` work
+    as in `SourceSpout`.
     """
 
     def __init__(

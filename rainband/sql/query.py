@@ -23,10 +23,10 @@ RESULT = "result"
 class Query:
     """A validated and planned SQL script. Raises QueryRefused, with the line, the column and a suggested fix.
 
-    `columns` holds the names and types of the script's SELECT, if it has one. `ends` is true if all its inputs are
-    bounded. `changes` is true if the SELECT has an updating result; its rows then form a changelog whose last column is
-    "insert" or "delete". `ages` is true if results can change without new input, because rows are compared with
-    `now()`.
+    `text` is the script, and `functions` are Python functions that it may call. `columns` holds the names and types of
+    the script's SELECT, if it has one. `ends` is true if all its inputs are bounded. `changes` is true if the SELECT
+    has an updating result; its rows then form a changelog whose last column is "insert" or "delete". `ages` is true if
+    results can change without new input, because rows are compared with `now()`.
     """
 
     def __init__(self, text: str, *, functions: Functions = ()) -> None:
@@ -42,7 +42,10 @@ class Query:
         self.ends = all(output.rows.ends for output in outputs)
 
     def topology(self, name: str = "sql", *, show: Bolt | None = None, parallelism: int | None = None) -> Topology:
-        """Build the topology. The bolt `result-rows` sends the SELECT's rows to `show` (default: a `PrintSink`)."""
+        """Build the topology `name`. `parallelism` overrides the script's own setting.
+
+        The bolt `result-rows` sends the SELECT's rows to `show` (default: a `PrintSink`).
+        """
         assembly = self._assembly(self._script, name, show, parallelism)
         assembly.builder.set_script(self._text, outline_of(self._script, assembly.parts, RESULT))
         if self._earlier is not None:
@@ -65,7 +68,7 @@ class Query:
 
 
 class Input(NamedTuple):
-    """Exposes a stream of tuples as a table. The model `of` defines the column types.
+    """Exposes `stream` of `component` as a table for `add_query`. The model `of` defines the column types.
 
     `time` is the field that holds the event time. If it is unknown, a query may use any timestamp column as the event
     time.
@@ -87,7 +90,11 @@ def add_query(
     functions: Functions = (),
     parallelism: int = 1,
 ) -> None:
-    """Add a script's components to a topology. The bolt `name` emits the rows of its SELECT. Raises UsageError."""
+    """Add the components of the SQL script `text` to `builder`. The bolt `name` emits the rows of its SELECT.
+
+    `inputs` maps table names to streams. Windows and joins over them require `lateness_s`. `functions` are Python
+    functions that the script may call, and `parallelism` applies to its bolts. Raises UsageError.
+    """
     lateness_s = in_seconds(lateness_s)
     tables = [_table(table, given, lateness_s is not None) for table, given in inputs.items()]
     script = planned(text, tables, _functions(functions))

@@ -45,6 +45,7 @@ class ListEditor(CallPart):
         self.edits.append(Edit(self.call.row, start, end, items))
 
     def append(self, item: object) -> None:
+        """Add `item` to the end of the list."""
         self.replace(AFTER_ALL, AFTER_ALL, [item])
 
     def set_aside(self) -> None:

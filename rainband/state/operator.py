@@ -15,33 +15,33 @@ from rainband.topology.tuples import Tuple
 class Operator:
     """Handles the tuples and timers of one type of StatefulBolt, and invokes that bolt's callbacks.
 
-    A bolt class specifies its operator: `class WindowedBolt(StatefulBolt, operator=WindowOperator)`. The bolt declares
-    the state and does the emitting. Because the operator is a separate object, its names never clash with those in the
-    bolt's subclasses. One operator is created per task, and others to validate the topology. Each call is a
-    transaction.
+    A bolt class specifies its operator: `class WindowedBolt(StatefulBolt, operator=WindowOperator)`. The constructor
+    receives the `bolt`, which declares the state and does the emitting. Because the operator is a separate object, its
+    names never clash with those in the bolt's subclasses. One operator is created per task, and others to validate the
+    topology. Each call is a transaction. Timer callbacks receive the timer's time `at` and its `name`.
     """
 
     scope: Scope
-    """The current call. It is there from `open` on."""
+    """The current call. It is available from `open` on."""
 
     def __init__(self, bolt: Any) -> None:
         self.bolt = bolt
         self.keyed = True
-        """If False, tuples may come by any grouping, and there are no timers and no state by key."""
+        """Whether the input is keyed. If False, any grouping is allowed, but there are no timers or keyed state."""
         self.waits = True
-        """Whether it has timers or holds, or reads the clock. Then the clocks below it wait for it."""
+        """Whether it uses timers or holds, or reads the watermark. Downstream watermarks then wait for it."""
         self.needs_lateness = True
         self.holds_for_emits = False
-        """If True, the watermarks below do not pass the one that `receive` has seen, until its emits are executed."""
+        """Whether downstream watermarks wait at the one that `receive` saw, until that call's emits are executed."""
         self.takes_tuples_in_order = False
-        """If True, its kind of bolt may set `in_order`. Then `receive` gets the tuples in order of event time."""
+        """Whether its bolts may set `in_order`, so that `receive` gets tuples in event-time order."""
         self.interval_s: float | None = None
-        """If set, `on_interval` is called at this interval of real time."""
+        """The processing-time interval at which `on_interval` is called, or None."""
         # For state queries, if a window's record holds only part of its state: (key, window, that part) gives all.
         self._whole_state: Callable[[Any, Any, dict[str, Any]], dict[str, Any]] | None = None
 
     def bolt_defines(self, callback: str) -> bool:
-        """Whether the user has defined this callback, rather than just the bolt class that specifies the operator."""
+        """Whether the user has defined `callback`, rather than just the bolt class that specifies the operator."""
         kind = type(self.bolt)
         base = next(base for base in kind.__mro__ if "__operator__" in vars(base))
         return getattr(kind, callback, None) is not getattr(base, callback, None)
@@ -72,7 +72,7 @@ class Operator:
         return None
 
     def open(self, scope: Scope) -> None:
-        """Called when the task starts, before the bolt's `prepare`."""
+        """Called with the task's `scope` when the task starts, before the bolt's `prepare`."""
         self.scope = scope
 
     def receive(self, tup: Tuple) -> None:
@@ -102,7 +102,7 @@ class Operator:
         """Called when a checkpoint that includes a call to `scope.after_checkpoint(name)` completes."""
 
     def sides_are_ready(self) -> bool:
-        """Until this returns True, only the tuples of side inputs are received. It may read shared state."""
+        """Whether the main input may start. Until then, only side inputs are received. It may read shared state."""
         return True
 
     def letter_tuple(self, tup: Tuple) -> Tuple:
@@ -128,4 +128,4 @@ class Operator:
         self.on_timer(at, name)
 
     def on_interval(self, record: Any) -> None:
-        """Called for each record that was passed to `scope.note_changed` since the last interval."""
+        """Called for each `record` that was passed to `scope.note_changed` since the last interval."""

@@ -21,7 +21,11 @@ def refuse_dead_letter(tup: Tuple, reason: str) -> None:
 
 
 class Scope:
-    """A task's current call, as seen by an operator. A *record* is one set of all of a key's states."""
+    """An operator's access to the current call: its key's state, its timers and the watermarks.
+
+    A `record` is one set of all of a key's states, such as those of one window. Timers and holds belong to the current
+    key, and are identified by `name`. `source` is one of the bolt's `side_inputs`.
+    """
 
     context: TopologyContext
     """The context of the task. It is set before the operator's `open` is called."""
@@ -42,17 +46,17 @@ class Scope:
         self._keyed = [table for table in tables.values() if not table.shared]
         self._timers = timers
         self.clock = float("-inf")
-        """The event clock of the bolt."""
+        """The bolt's watermark."""
         self.callback = ""
-        """Set it to the name of the user's callback before calling that. Each callback can be out by itself."""
+        """The name of the user's callback that is about to run. Set it, so that outages are tracked per callback."""
         self.changed: set[tuple[object, object]] = set()
-        """The keys and records whose early result is due."""
+        """The keys and records that are due for an early result."""
         self.send_late = send_late
         """`send_late(tup, reason)` sends the tuple to the stream `late`."""
         self.send_dead_letter = send_dead_letter or refuse_dead_letter
-        """`send_dead_letter(tup, reason)` makes the tuple a dead letter, without failing the call."""
+        """`send_dead_letter(tup, reason)` dead-letters the tuple, without failing the call."""
         self.select = select
-        """`select(tup)` gives the call the key and the time of one tuple of its batch."""
+        """`select(tup)` switches the call to the key and event time of one tuple of its batch."""
         self.cancel_timer = timers.cancel
 
     @property
@@ -94,13 +98,13 @@ class Scope:
         return {name: value for name, value in values.items() if value is not ABSENT}
 
     def set_state(self, values: Mapping[str, Any]) -> None:
-        """Assign to the states of the current record. Names that the bolt does not declare are ignored."""
+        """Assign `values` to the states of the current record. Names that the bolt does not declare are ignored."""
         for table in self._keyed:
             if table.name in values:
                 table.assign(None, values[table.name])
 
     def list_editor(self, name: str) -> ListEditor:
-        """Faster access to a `ListState` without `maxlen`, `ttl_s` or `shared`. Keep it for later calls."""
+        """Return a reusable, faster editor for the `ListState` `name`, which has no `maxlen`, `ttl_s` or `shared`."""
         return ListEditor(self._tables[name])
 
     def merge(self, record: object, other: object) -> None:
@@ -117,7 +121,7 @@ class Scope:
         return self._timers.has(name)
 
     def set_timer_before(self, at: float, name: object) -> None:
-        """Set a timer, unless it is already due earlier."""
+        """Set the timer `name` to `at`, unless it is already due earlier."""
         known = self._timers.get(name)
         if known is None or at < known:
             self._timers.set(name, at)
@@ -170,5 +174,5 @@ class Scope:
         self.changed.add((self._call.key, record))
 
     def to_seconds(self, moment: object) -> float | None:
-        """Convert a point in time to seconds since 1970. Returns None if the value is not a time."""
+        """Convert `moment` to seconds since 1970. Returns None if it is not a time."""
         return to_seconds(moment)

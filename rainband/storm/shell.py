@@ -22,10 +22,12 @@ DOUBT_S = 0.25
 
 
 class ShellBolt(ForeignBolt):
-    """Runs `command` once per task, in `cwd` (default: the project), with the extra environment variables `env`.
+    """A bolt that runs as a subprocess and speaks Storm's multilang protocol.
 
-    If the subprocess exits, violates the protocol or is unresponsive for topology.subprocess.timeout.secs, its pending
-    tuples are failed and it is restarted. Its stderr is written to the log.
+    Each task runs `command` in `cwd` (default: the project), with the extra environment variables `env`. `outputs`
+    declares its streams. If the subprocess exits, violates the protocol or is unresponsive for
+    topology.subprocess.timeout.secs, its pending tuples are failed and it is restarted. Its stderr is written to the
+    log.
     """
 
     max_in_flight = 100
@@ -142,7 +144,11 @@ class ShellBolt(ForeignBolt):
 
 
 class ShellSpout(ForeignSpout):
-    """The spout version of `ShellBolt`. The subprocess receives one command at a time, and must reply with `sync`."""
+    """A spout that runs as a subprocess and speaks Storm's multilang protocol.
+
+    `command`, `outputs`, `env` and `cwd` work as in `ShellBolt`. The subprocess receives one command at a time, and
+    must reply with `sync`.
+    """
 
     def __init__(
         self,

@@ -85,7 +85,10 @@ def with_spout(declared: Any, spouts: Mapping[str, Spout]) -> Any:
 
 
 class StreamBuilder(TopologyBuilder):
-    """Collects spouts, bolts and stream steps. `parallelism` is the default for steps that do not set their own.
+    """Builds a topology from stream steps, which can be mixed with spouts and bolts.
+
+    `name` is the topology's name, and `config` holds its settings. `parallelism` is the default for steps that do not
+    set their own.
 
     >>> builder = StreamBuilder("words")
     >>> counts = builder.source(["rain on rain"]).flat_map(str.split).key_by(str.lower).count()
@@ -103,7 +106,7 @@ class StreamBuilder(TopologyBuilder):
     @overload
     def stream(self, component: str, *, of: None = None, stream: str = "default") -> Stream[Tuple]: ...
     def stream(self, component: str, *, of: type | None = None, stream: str = "default") -> Stream[Any]:
-        """Return the output of a spout, bolt or step as a stream.
+        """Return the output `stream` of the spout, bolt or step `component` as a Stream.
 
         Its elements are Tuples, or instances of `of`, whose field names must match the stream's.
         """
@@ -156,11 +159,11 @@ class StreamBuilder(TopologyBuilder):
         memory_mb: float | None = None,
         resources: Mapping[str, float] | None = None,
     ) -> Stream[Any]:
-        """Add a spout, a collection, or a function that returns an iterator, and return its stream.
+        """Add `source`, which is a spout, a collection or a function that returns an iterator, and return its stream.
 
         If you pass `of`, either here or to the spout, the elements are instances of that class, and their values are
-        converted to the types of its fields. `event_time` is a field or a function of an element. `cpu`, `memory_mb`
-        and `resources` work as in `set_spout`.
+        converted to the types of its fields. `event_time` is a field or a function of an element. `name` is the spout's
+        name. `parallelism`, `cpu`, `memory_mb` and `resources` work as in `set_spout`.
 
         >>> words = StreamBuilder("words").source(["rain", "sun"])
         >>> list(run_stream(words.map(str.upper)))
@@ -233,9 +236,11 @@ class StreamBuilder(TopologyBuilder):
         parallelism: int | None = None,
         **tables: Stream[Any],
     ) -> Stream[Tuple]:
-        """Add a query over `tables`, which are streams of dataclasses. The bolt `name` emits its rows.
+        """Add the SQL `query` over `tables`, which are streams of dataclasses, and return its result as a stream.
 
-        Windows and joins require `lateness_s`. Raises UsageError with the line, the column and a suggested fix.
+        The bolt `name` emits the rows. Windows and joins require `lateness_s`. `functions` are Python functions that
+        the query may call. `parallelism` defaults to the builder's. Raises UsageError with the line, the column and a
+        suggested fix.
         """
         from rainband.sql import Input, add_query  # which needs an extra
 
@@ -267,18 +272,18 @@ class StreamBuilder(TopologyBuilder):
         return spout.source_model() if isinstance(spout, SourceSpout) else None
 
     def add_step(self, step: Step) -> Stream[Any]:
-        """Record a step and return its stream. Called by the stream methods."""
+        """Record `step` and return its stream. Called by the stream methods."""
         self._steps.append(step)
         if step.blocking and (step.max_in_flight or 1) > 1 and (text := unused_limit(step)) not in self._warnings_given:
             self.warn(text)
         return Stream(self, step)
 
     def unused_name(self, name: str) -> str:
-        """Return the name, with a number appended if a component or step already uses it."""
+        """Return `name`, with a number appended if a component or step already uses it."""
         return unused(name, {*[declared.id for declared in self._components], *[step.name for step in self._steps]})
 
     def name_of_sink(self, sink: Sink, fields: tuple[str, ...]) -> str:
-        """Generate the sink name for `write`. Raises InvalidTopology if a deploy could confuse it with another sink."""
+        """Generate a name for `sink`, which writes `fields`. Raises InvalidTopology if a deploy could confuse it."""
         name = automatic_name(sink)
         for other in [step for step in self._steps if isinstance(step, Write) and step.name == name]:
             columns = other.fields or Stream(self, *other.inputs).shape.fields
@@ -289,7 +294,7 @@ class StreamBuilder(TopologyBuilder):
         return self.unused_name(name)
 
     def fields_at(self, address: Address) -> tuple[str, ...]:
-        """Return the fields of a spout's or bolt's stream, or () if that stream does not exist yet."""
+        """Return the fields of the stream at `address`, a (component, stream) pair, or () if it does not exist yet."""
         streams = next((one.streams for one in self._components if one.id == address[0]), {})
         return streams[address[1]].fields if address[1] in streams else ()
 
@@ -305,7 +310,7 @@ class StreamBuilder(TopologyBuilder):
         return self._build(self._steps, self._components)
 
     def topology_for(self, stream: Stream[Any], *last: Step) -> Topology:
-        """Build a topology that contains only what the stream depends on, followed by the steps in `last`."""
+        """Build a topology that contains only what `stream` depends on, followed by the steps in `last`."""
         declared = {component.id: component for component in self._components}
         needed: set[Step | str] = set()
         todo: list[Step | str] = list(stream.steps)

@@ -21,7 +21,7 @@ PAIR = ("key", "value")
 
 
 class Windowed(NamedTuple, Generic[K, V]):
-    """The result for one key in one window."""
+    """The result of a window: the aggregate `value` for one `key`, between the event times `start` and `end`."""
 
     key: K
     value: V
@@ -30,7 +30,7 @@ class Windowed(NamedTuple, Generic[K, V]):
 
 
 class Joined(NamedTuple, Generic[K, V, W]):
-    """Two elements with the same key."""
+    """The result of a join: a `left` element and the `right` element with the same `key`, or None if there is none."""
 
     key: K
     left: V
@@ -38,7 +38,7 @@ class Joined(NamedTuple, Generic[K, V, W]):
 
 
 class Top(list[tuple[K, int]]):
-    """The (key, count) pairs for the window from `start` to `end`, most frequent first."""
+    """The result of `top`: a list of the (key, count) pairs in `counts`, most frequent first, from `start` to `end`."""
 
     _fields = ("value", "start", "end")
 
@@ -49,6 +49,7 @@ class Top(list[tuple[K, int]]):
 
     @property
     def value(self) -> list[tuple[K, int]]:
+        """The (key, count) pairs as a plain list."""
         return list(self)
 
 

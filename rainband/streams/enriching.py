@@ -21,7 +21,7 @@ CALLS_PER_BATCH = 8  # with a rate, because no element of a batch goes on before
 
 
 class EnrichOptions(Placement, Asking, total=False):
-    pass
+    """The options of `Stream.enrich`."""
 
 
 def enriching(stream: Stream[Any], table: Any, on: Any, cache_s: float, cache_rows: int, given: EnrichOptions) -> Head:

@@ -21,7 +21,7 @@ T = TypeVar("T")
 
 
 class Results(list[T]):
-    """The elements of a stream. When converted to a table, each field becomes a column."""
+    """The list of `elements` that `run_stream` returns. When converted to a table, its `fields` become columns."""
 
     def __init__(self, elements: Iterable[T] = (), fields: Sequence[str] = ()) -> None:
         super().__init__(elements)
@@ -50,11 +50,11 @@ class Discard(Sink):
 def run_stream(
     stream: Stream[T] | KeyedStream[Any, T], sources: Mapping[str, Iterable[Any]] | None = None, **options: Any
 ) -> Results[T]:
-    """Run the steps that produce a stream to completion. Takes the same options as `run_topology`.
+    """Run the steps that produce `stream` to completion, and return its elements.
 
-    `sources` maps spout names to elements or rows to use in their place, and the names of `enrich` steps to the rows
-    of their tables. Other sources and tables are read, unless you limit that with `real`. Other branches and sinks are
-    not run.
+    `options` are those of `run_topology`. `sources` maps spout names to elements or rows to use in their place, and the
+    names of `enrich` steps to the rows of their tables. Other sources and tables are read, unless you limit that with
+    `real`. Other branches and sinks are not run.
 
     >>> lengths = StreamBuilder("lengths").source(["rain"], name="words").map(len)
     >>> list(run_stream(lengths)), list(run_stream(lengths, {"words": ["drizzle"]}))

@@ -27,9 +27,10 @@ E = TypeVar("E")
 
 
 class Latest(Generic[S]):
-    """Broadcasts a stream's newest element to all tasks of a step, whose function receives it as a second argument.
+    """A side input that broadcasts the newest element of `stream` to a step's function, as its second argument.
 
-    `load` converts an element into that value, once per task and version. If it raises, the previous value is kept.
+    Every task of the step receives it. `load` converts an element into that value, once per task and version. If it
+    raises, the previous value is kept.
 
     >>> builder = StreamBuilder("large")
     >>> limit = Latest(builder.source(["400"]), load=int)
@@ -51,6 +52,8 @@ class Latest(Generic[S]):
 
 
 class SideOptions(Options, total=False):
+    """The options of steps that accept a side input: with `side=Latest(stream)`, `f` gets a second argument."""
+
     side: Latest[Any]
 
 

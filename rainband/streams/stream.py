@@ -57,11 +57,11 @@ class Stream(Generic[T]):
     def __init__(self, builder: StreamBuilder, *steps: Step) -> None:
         self.builder = builder
         self.steps = steps
-        """The steps whose elements it has. There are several after a `merge`."""
+        """The steps that produce its elements. There are several after a `merge`."""
 
     @property
     def shape(self) -> Shape:
-        """What is known about the elements."""
+        """The class and the fields of the elements, as far as they are known."""
         shapes = [step.shape for step in self.steps]
         is_packed = any(shape.is_packed for shape in shapes)
         if all((shape.of, shape.fields) == (shapes[0].of, shapes[0].fields) for shape in shapes):
@@ -130,7 +130,7 @@ class Stream(Generic[T]):
         return both._passed_on("yes", traits=BRANCHES), both._passed_on("no", traits=BRANCHES)
 
     def merge(self, *others: Stream[T]) -> Stream[T]:
-        """Combine these streams into one. The order of elements is unspecified."""
+        """Combine this stream and `others` into one. The order of elements is unspecified."""
         steps: list[Step] = []
         for stream in (self, *others):
             if getattr(stream, "builder", None) is not self.builder:
@@ -164,8 +164,8 @@ class Stream(Generic[T]):
         """Call `f` with up to `size` elements at once. A partial batch waits up to `wait_s`.
 
         `f` receives a list or, depending on its type annotation, a pandas, Polars or Arrow table. It returns a list, a
-        column or a table, whose rows become dicts, or instances of `of`. The rows of an array become lists, unless
-        `of` is `numpy.ndarray`. The n-th result gets the event time of the n-th element.
+        column or a table, whose rows become dicts, or instances of `of`. The rows of an array become lists, unless `of`
+        is `numpy.ndarray`. The n-th result gets the event time of the n-th element. `options` are those of `map`.
         """
         wait_s = in_seconds(wait_s)
         if type(size) is not int or size < 1:
@@ -187,7 +187,7 @@ class Stream(Generic[T]):
     @overload
     def key_by(self, f: str | Sequence[str], /, *more: str, **options: Unpack[Options]) -> KeyedStream[Any, T]: ...
     def key_by(self, f: object, /, *more: str, **options: Unpack[Options]) -> KeyedStream[Any, T]:
-        """Key each element by the result of `f`, or by the field with that name. Several fields form a tuple key.
+        """Key each element by the result of `f`, or by the field named `f`. With `more` fields, the key is a tuple.
 
         >>> words = StreamBuilder("words").source(["Rain", "sun", "rain"])
         >>> sorted(dict(run_stream(words.key_by(str.lower).count())).items())
@@ -197,7 +197,10 @@ class Stream(Generic[T]):
         return KeyedStream(self.builder, Step("key_by", self.steps, self.shape, function, traits=PASSES_ON, **options))
 
     def window(self, kind: Aligned | Sessions | Last, /, lateness_s: Seconds | None = None) -> WindowedStream[None, T]:
-        """Group all elements into windows. The results have the key None, and no key column."""
+        """Group all elements into windows of the given `kind`, which wait `lateness_s` for out-of-order elements.
+
+        The results have the key None, and no key column.
+        """
         return self.key_by(no_key).window(kind, in_seconds(lateness_s))
 
     def enrich(
@@ -228,7 +231,7 @@ class Stream(Generic[T]):
         return self.builder.add_step(enriching(self, table, on, in_seconds(cache_s), cache_rows, options))
 
     def pipe(self, f: Callable[Concatenate[Stream[T], P], U], /, *args: P.args, **kwargs: P.kwargs) -> U:
-        """Return `f(self, ...)`. Use this to chain your own reusable steps."""
+        """Return `f(self, *args, **kwargs)`. Use this to chain your own reusable steps."""
         return f(self, *args, **kwargs)
 
     def write(
@@ -245,11 +248,11 @@ class Stream(Generic[T]):
         resources: Mapping[str, float] | None = None,
         after_failure: Callable[[Exception], object] | None = None,
     ) -> None:
-        """Write each element to a sink as a row. The keys of a dict, or the fields of a model or Tuple, become columns.
+        """Write each element to `sink` as a row. The keys of a dict, or the fields of a model or Tuple, become columns.
 
         Any other element is written to the column `value`. `fields` selects columns, or names the items of plain
         tuples. `delivery` sets `topology.sink.delivery` for this sink. Without `name`, the sink is named after its
-        destination.
+        destination. `parallelism`, `cpu`, `memory_mb` and `resources` work as in `set_bolt`.
 
         >>> builder = StreamBuilder("shop")
         >>> builder.source(["tea"]).map(lambda item: {"item": item, "letters": len(item)}).write(PrintSink())
@@ -277,11 +280,11 @@ class Stream(Generic[T]):
         delivery: str | None = None,
         **options: Unpack[Calls],
     ) -> None:
-        """Send the elements to a function, or as rows to a bolt or sink, grouped by the fields in `key`.
+        """Send the elements to `target`: a function, or a bolt or sink that gets rows grouped by the fields in `key`.
 
-        The rows have the fields of the elements' class. If no type annotation identifies that class, pass `fields`;
-        otherwise there is a single field, `value`. `delivery` sets `topology.sink.delivery` for this sink:
-        "exactly-once" or "at-least-once".
+        `name` names the new component. The rows have the fields of the elements' class. If no type annotation
+        identifies that class, pass `fields`; otherwise there is a single field, `value`. `delivery` sets
+        `topology.sink.delivery` for this sink: "exactly-once" or "at-least-once".
 
         For a StatefulBolt, call `key_by` first, or pass `key`. For sinks, prefer `write`, which also detects the
         columns of dicts.
@@ -313,7 +316,7 @@ class Stream(Generic[T]):
         self.builder.add_step(write)
 
     def print(self, *, name: str = "") -> None:
-        """Print each element with a PrintSink. Unlike with `write(PrintSink())`, a dict is nested under "value"."""
+        """Print each element with a PrintSink called `name`. Unlike with `write`, a dict is nested under "value"."""
         self._write(name or self.builder.unused_name("print"), PrintSink(), (), (), None, {"notice": PRINTED_WHOLE})
 
     def component(self) -> Address:

@@ -25,8 +25,9 @@ from rainband.topology.retry_policy import RetryPolicy
 class Asking(TypedDict, total=False):
     """Options for table lookups.
 
-    Each call looks up at most `size` keys. Misses are cached for `cache_miss_s` (default: `cache_s`).
-    `rate`, `cost`, `keep_answers` and `keep_mb` work as for a step, except that `cost` receives the list of keys.
+    Each call looks up at most `size` keys. Misses are cached for `cache_miss_s` (default: `cache_s`). `rate`, `cost`,
+    `keep_answers` and `keep_mb` work as for a step, except that `cost` receives the list of keys. `waits_for_outages`
+    works like the attribute of a Bolt.
     """
 
     size: int
@@ -126,11 +127,12 @@ class EnrichOperator(Operator):
 
 
 class EnrichBolt(StatefulBolt, operator=EnrichOperator):
-    """Emits `key`, `left` (the tuple as a dict) and `right` (the row of `table` for that key, or None).
+    """A bolt that enriches each tuple with the row that an external `table` has for its key.
 
-    `on` names the key field or fields, or is a function of the tuple. Lookups are batched into one query, which runs on
-    a thread. Results are cached for `cache_s`, for at most `cache_rows` keys per task. While the table is unavailable,
-    tuples wait. A subclass may set these four options as class attributes, and may define `match`.
+    It emits `key`, `left` (the tuple as a dict) and `right` (the row, or None). `on` names the key field or fields, or
+    is a function of the tuple. Lookups are batched into one query, which runs on a thread. Results are cached for
+    `cache_s`, for at most `cache_rows` keys per task. While the table is unavailable, tuples wait. A subclass may set
+    these four options as class attributes, and may define `match`.
 
     If a call fails or times out, the batch is split in half, and the size that worked is remembered. See `Asking` for
     more options.
@@ -169,7 +171,7 @@ class EnrichBolt(StatefulBolt, operator=EnrichOperator):
         vars(self).update({name: value for name, value in given.items() if value is not None})
 
     def prepare(self, context: TopologyContext) -> None:
-        """If you override this method, call it via `super()`. Raises UsageError if an input lacks a key field."""
+        """Open the table. Call it via `super()` if you override it. Raises UsageError if an input lacks a key field."""
         names = [] if callable(self.on) else [self.on] if isinstance(self.on, str) else self.on
         for source in context.plan.components[context.component].inputs:
             fields = context.fields(source.component, source.stream)
@@ -188,13 +190,13 @@ class EnrichBolt(StatefulBolt, operator=EnrichOperator):
             self._answers.open(context)
 
     def cleanup(self) -> None:
-        """If you override this method, call it via `super()`."""
+        """Close the table. Call it via `super()` if you override it."""
         self._table.cleanup()
         if self._answers is not None:
             self._answers.close()
 
     def match(self, tup: Tuple, row: Any, /) -> None:
-        """Override this and `outputs` to emit other fields. `row` is None if the table has no row for the key."""
+        """Emit the result for a tuple and its `row`, which may be None. Override it and `outputs` for other fields."""
         self.emit([self._key_of(tup), dict(zip(tup.fields, tup.values, strict=True)), row])
 
     def _named_tables(self, component: str) -> dict[str, bool]:

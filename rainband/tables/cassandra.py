@@ -15,7 +15,7 @@ from rainband.tables.contract import Found
 
 
 class CassandraTable(ColumnStoreTable):
-    """The table `name`, optionally qualified with its keyspace.
+    """Looks up rows in the Cassandra table `name`, optionally qualified with its keyspace.
 
     `key` is its partition key, plus any clustering columns.
 

@@ -26,12 +26,12 @@ HAS_FINER = re.compile(r"DateTime64\([789]")
 
 
 class ClickHouseTable(ColumnStoreTable):
-    """The table or view `name`, optionally qualified with its database. `key` should be a prefix of its ORDER BY.
+    """Looks up rows in the ClickHouse table or view `name`, optionally qualified with its database.
 
     `url` has the form `clickhouse://user:password@host/database`. Alternatively, `secret` names a secret that contains
     the URL. `clickhouses://` connects over TLS, using the certificate files in `tls`. Each row is a dict of all columns
-    (or only those in `columns`), or an instance of `of`. A composite key is a tuple. Tables that merge rows are read
-    with FINAL.
+    (or only those in `columns`), or an instance of `of`. `key` should be a prefix of the table's ORDER BY. A composite
+    key is a tuple. Tables that merge rows are read with FINAL.
     """
 
     _system, _connection_class = CLICKHOUSE, ClickHouseConnection

@@ -16,7 +16,7 @@ Found = list[tuple[Any, Any]]
 
 
 class TableUnavailable(RainbandError):
-    """A table cannot answer any lookup. Rows wait until it recovers. Your own lookup functions may raise this too."""
+    """Raised when a table cannot answer any lookup. Rows wait until it recovers. Your own lookups may raise it too."""
 
     code = "table_unavailable"
 
@@ -37,9 +37,10 @@ def is_whole(number: float | Decimal) -> bool:
 
 
 class ServerTable:
-    """The base class for tables in external systems. Subclasses define `find`.
+    """The base class for lookup tables in external systems. Subclasses define `find`.
 
-    It connects on the first lookup, and reconnects after a failure. Each task has its own copy.
+    `name` is the table's name, and `of` is an optional model for its rows. It connects on the first lookup, and
+    reconnects after a failure. Each task has its own copy.
     """
 
     def __init__(self, name: str, of: type[Any] | None = None) -> None:
@@ -49,14 +50,14 @@ class ServerTable:
             Fields(of=of)
 
     def prepare(self, context: TopologyContext) -> None:
-        """Raises UsageError if the client library or the secret is missing on this host."""
+        """Check that the client library and the secret are available on this host, or raise UsageError."""
         self.context = context
 
     def cleanup(self) -> None:
         """Close the connection."""
 
     def find(self, keys: Sequence[Any]) -> Found:
-        """Return all rows for these keys, which are distinct and never None. Raises TableUnavailable."""
+        """Return all rows for `keys`, which are distinct and never None. Raises TableUnavailable."""
         raise NotImplementedError
 
     def __call__(self, keys: Sequence[Any]) -> dict[Any, Any]:

@@ -21,7 +21,7 @@ KEY_BYTES_MAX = 8000  # so that they fit into it
 
 
 class MongoTable(ServerTable):
-    """The documents of `collection`. `key` is an indexed field, or a list of fields if keys are tuples.
+    """Looks up documents in a MongoDB `collection`. `key` is an indexed field, or a list of fields for tuple keys.
 
     `url` has the form `mongodb://user:password@host/shop`. Alternatively, `secret` names a secret that contains the
     URL. Each row is the document as a dict, or an instance of `of`. An ObjectId or UUID can also be looked up by its

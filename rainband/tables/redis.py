@@ -18,7 +18,7 @@ from rainband.tables.contract import Found, ServerTable, TableUnavailable, is_wh
 
 
 class RedisTable(ServerTable):
-    """Looks up each key in the hash `name:KEY`, as written by `RedisSink`. A composite key is a tuple.
+    """Looks up each key in the Redis hash `name:KEY`, as written by `RedisSink`. A composite key is a tuple.
 
     `url` has the form `redis://:password@host/0`. Alternatively, `secret` names a secret that contains the URL.
     `rediss://` connects over TLS, using the certificate files in `tls`. Each row is a dict of strings, or an instance

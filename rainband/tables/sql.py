@@ -14,11 +14,12 @@ if TYPE_CHECKING:
 
 
 class SqlTable(ServerTable):
-    """The table or view `name`, optionally qualified with its schema. `key` is an indexed column, or a list of columns.
+    """Looks up rows in the database table or view `name`, optionally qualified with its schema.
 
-    `url` is a SQLAlchemy URL. Alternatively, `secret` names a secret that contains the URL. Each row is a dict of all
-    columns (or only those in `columns`), or an instance of `of`. Keys are converted to the column's type and compared
-    by the database. Strings must match exactly, regardless of the column's collation. A composite key is a tuple.
+    `key` is an indexed column, or a list of columns. `url` is a SQLAlchemy URL. Alternatively, `secret` names a secret
+    that contains the URL. Each row is a dict of all columns (or only those in `columns`), or an instance of `of`. Keys
+    are converted to the column's type and compared by the database. Strings must match exactly, regardless of the
+    column's collation. A composite key is a tuple.
     """
 
     def __init__(

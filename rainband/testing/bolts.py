@@ -43,17 +43,17 @@ BOUND = (
 
 
 class BoltRun(list[tuple[Any, ...]]):
-    """The list of tuples that the bolt emitted on its default stream. Other results are available as attributes."""
+    """The result of `run_bolt`: a list of the tuples on the bolt's default stream, with other results as attributes."""
 
     def __init__(self, running: LocalRunning, completed: Completed) -> None:
         super().__init__(running.emitted(BOLT) if DEFAULT in running.plan.components[BOLT].streams else ())
         self._running = running
         self._completed = completed
         self.errors = completed.errors()
-        """Errors of user code. Empty unless `raise_errors=False`."""
+        """The errors raised by user code. Empty unless `raise_errors=False`."""
 
     def emitted(self, stream: str = "default") -> list[tuple[Any, ...]]:
-        """Every tuple that the bolt emitted on a stream."""
+        """Every tuple that the bolt emitted on `stream`."""
         return self._running.emitted(BOLT, stream)
 
     @property
@@ -62,7 +62,7 @@ class BoltRun(list[tuple[Any, ...]]):
         return [tuple(values) for _, _, values, *_ in self.emitted("late")]
 
     def state(self, *key: Any) -> dict[str, Any]:
-        """The bolt's final state for a key, by attribute. For a window, append its start to the key."""
+        """The bolt's final state for `key`, by attribute. For a window, append its start to the key."""
         return self._completed.state(BOLT, *key)
 
     @property
@@ -93,7 +93,7 @@ def run_bolt(
     secrets: Mapping[str, str] | None = None,
     burst: int = 1,
 ) -> BoltRun:
-    """Run this bolt instance on `rows`, as if a component called `component` had emitted them.
+    """Test a single `bolt` by running that instance on `rows`, as if a component called `component` had emitted them.
 
     Rows are dicts, models, or lists of values with the given `fields` (by default value0, value1 ...). A field that
     only some dicts have is None in the others. For a StatefulBolt, `key` names the key fields (without it, the key is
@@ -102,7 +102,8 @@ def run_bolt(
     The bolt runs in virtual time. The calls are `prepare`, `execute` for each row, `tick` (`ticks` times), `on_end` and
     `cleanup`. Returns what the bolt emitted on its default stream.
 
-    With `burst=n`, n rows arrive at once, so that `execute_batch` gets full batches.
+    With `burst=n`, n rows arrive at once, so that `execute_batch` gets full batches. `config`, `timeout_s`,
+    `check_values`, `seed` and `secrets` work as in `complete_topology`.
 
     Raises InvalidTopology if the bolt could not be part of a topology. Also raises the bolt's first error, unless
     `raise_errors=False`.

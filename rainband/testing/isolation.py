@@ -32,7 +32,7 @@ class TopologyRun(Completed):
         self._written = written
 
     def written(self, sink: str | None = None) -> list[dict[str, Any]]:
-        """Every row that the sink would have got, in order, as dicts. The name is optional if there is only one sink.
+        """Return the rows that `sink` would have received, in order, as dicts. With only one sink, omit the name.
 
         Rows that a later one with the same `key` would replace are included. Raises UsageError for an unknown sink.
         """
@@ -67,14 +67,15 @@ def run_topology(
     secrets: Mapping[str, str] | None = None,
     burst: int = 1,
 ) -> TopologyRun:
-    """Run a topology in virtual time until it is drained, without opening any sink. `written(sink)` has their rows.
+    """Run `topology` in virtual time until it is drained, recording what its sinks would write instead of opening them.
 
-    `sources` maps names to rows. They replace a spout, the lookup table of an `enrich` step or an `EnrichBolt`, or a
-    table of a SQL query. A lookup table takes a list of rows or a dict from keys to rows.
+    The result's `written(sink)` returns those rows. `sources` maps names to rows. These replace a spout, the lookup
+    table of an `enrich` step or an `EnrichBolt`, or a table of a SQL query. A lookup table takes a list of rows or a
+    dict from keys to rows.
 
     Raises InvalidTopology if a connector would read an external system, unless its name is in `real`. With
-    `real=["*"]`, all may. Your own spouts, bolts and functions run as they are. The other options are those of
-    `complete_topology`.
+    `real=["*"]`, all may. Your own spouts, bolts and functions run as they are. `config`, `timeout_s`, `raise_errors`,
+    `check_values`, `seed`, `secrets` and `burst` work as in `complete_topology`.
 
     >>> builder = StreamBuilder("shop")
     >>> orders = builder.source(IterableSpout([], outputs=["item"]), name="orders")

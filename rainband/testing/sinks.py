@@ -44,10 +44,11 @@ def check_sink(
     values: Sequence[object] | None = None,
     faults_s: Seconds = 6.0,
 ) -> list[str]:
-    """Write batches to an empty destination, with simulated retries and crashes. Raises AssertionError on a wrong row.
+    """Test `sink` by writing batches with simulated retries and crashes. Raises AssertionError on a wrong row.
 
-    The tuples have the fields `id` (an int) and `text`. `read` must return (id, text) for every row at the destination.
-    Duplicates are allowed unless `exactly_once` is set. `refused` is a value for `text` that the sink can never write.
+    The destination must start empty. `secrets` supplies the sink's secrets. The tuples have the fields `id` (an int)
+    and `text`. `read` must return (id, text) for every row at the destination. Duplicates are allowed unless
+    `exactly_once` is set. `refused` is a value for `text` that the sink can never write.
 
     For about `faults_s` seconds, it interrupts `write` after each external call: once with a crash, and once with a
     second copy of the task that writes the same batch and the next one. It cannot interrupt a call inside a library or

@@ -48,12 +48,12 @@ def check_source(
     timeout_s: Seconds = 60.0,
     add_row: Callable[[], Sequence[object]] | None = None,
 ) -> None:
-    """Raise AssertionError unless `spout` emits each of `rows` exactly once. Put those rows into its source first.
+    """Test that `spout` emits each of `rows` exactly once, or raise AssertionError. Put the rows into its source first.
 
     `bad` is the number of additional records in the source that must be dead-lettered. A `SourceSpout` is first read in
     small batches, and restarted from its stored positions after each one. Any kind of spout is then run with two tasks
     in a stateful topology, which is replaced by one with three tasks. A source that cannot rewind is run only once, so
-    a queue is consumed only once.
+    a queue is consumed only once. `secrets` supplies the spout's secrets, and `timeout_s` limits each wait.
 
     If the source's readers define `wakeup`, pass `add_row`, a function that puts one more row into the source and
     returns it. It is called last, while the readers are idle, and one of them must then wake the spout.

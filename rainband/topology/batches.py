@@ -7,10 +7,10 @@ GENERATION_SPAN = 10**12
 
 
 class Batch(str):
-    """Identifies a batch, such as `shop-1-store-4-17`. A batch keeps its name when a write is retried."""
+    """The name of a sink's batch, such as `shop-1-store-4-17`. It stays the same when a write is retried."""
 
     previous = ""
-    """The name of the last batch that this task has written, also before a restart or a deploy, if that is known."""
+    """The name of the last batch that this task wrote, even before a restart or a deploy, or "" if it is unknown."""
 
     @property
     def writer(self) -> str:
@@ -19,9 +19,7 @@ class Batch(str):
 
     @property
     def number(self) -> int:
-        """Increases with each of a writer's batches, with gaps, so the last number identifies the batches already
-        written.
-        """
+        """The sequence number. It increases, with gaps, so a writer's last number identifies all it has written."""
         return int(self.rpartition("-")[2])
 
     @property

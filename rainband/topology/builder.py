@@ -48,7 +48,11 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 
 
 class BoltDeclarer:
-    """Returned by `set_bolt`. Each grouping subscribes the bolt to one stream. Calls can be chained."""
+    """Subscribes a bolt to its inputs. `TopologyBuilder.set_bolt` returns it, and calls can be chained.
+
+    Each method subscribes to one `stream` of the spout or bolt `component`, and sets how its tuples are distributed
+    over the bolt's tasks.
+    """
 
     def __init__(self, builder: TopologyBuilder, position: int) -> None:
         self._builder = builder
@@ -81,7 +85,7 @@ class BoltDeclarer:
         return self._subscribe(component, stream, specs.FIELDS, fields)
 
     def partial_key_grouping(self, component: str, fields: Sequence[str], *, stream: str = "default") -> Self:
-        """Like fields_grouping, but each key has two tasks, and the less busy one gets the tuple. For skewed keys."""
+        """Group by `fields`, but send each tuple to the less busy of its key's two tasks. Use it for skewed keys."""
         return self._subscribe(component, stream, specs.PARTIAL_KEY, fields)
 
     def all_grouping(self, component: str, *, stream: str = "default") -> Self:
@@ -100,11 +104,11 @@ class BoltDeclarer:
         return self._subscribe(component, stream, specs.GLOBAL)
 
     def none_grouping(self, component: str, *, stream: str = "default") -> Self:
-        """Any task may get a tuple. At present this is the same as shuffle_grouping."""
+        """Let any task receive a tuple. This is currently the same as `shuffle_grouping`."""
         return self._subscribe(component, stream, specs.NONE)
 
     def direct_grouping(self, component: str, *, stream: str = "default") -> Self:
-        """The emitter chooses the task, with emit_direct on a DirectStream."""
+        """Let the emitter choose the task, by calling `emit_direct` on a DirectStream."""
         return self._subscribe(component, stream, specs.DIRECT)
 
     def local_or_shuffle_grouping(self, component: str, *, stream: str = "default") -> Self:
@@ -112,7 +116,7 @@ class BoltDeclarer:
         return self._subscribe(component, stream, specs.LOCAL_OR_SHUFFLE)
 
     def custom_grouping(self, component: str, grouping: CustomGrouping, *, stream: str = "default") -> Self:
-        """Use your own rule. Each emitting task has its own copy of `grouping`."""
+        """Route tuples with your own `grouping`. Each emitting task has its own copy of it."""
         return self._subscribe(component, stream, specs.CUSTOM, (), grouping)
 
     if not TYPE_CHECKING:  # or they would accept any attribute
@@ -136,9 +140,9 @@ class BoltDeclarer:
 
 
 class TopologyBuilder:
-    """Collects spouts and bolts. `create_topology` validates how they are connected.
+    """Builds a topology from spouts, bolts and the groupings that connect them.
 
-    `config` applies to the whole topology. Raises InvalidConfig.
+    `name` is the topology's name, and `config` holds its settings. Raises InvalidConfig.
 
     >>> builder = TopologyBuilder("words")
     >>> builder.set_spout("words", IterableSpout(["rain", "rain"], outputs=["word"]))
@@ -170,10 +174,12 @@ class TopologyBuilder:
         memory_mb: float | None = None,
         resources: Mapping[str, float] | None = None,
     ) -> None:
-        """Add a copy of the spout, with `parallelism` executors that run `tasks` tasks (by default one each).
+        """Add a copy of `spout` to the topology, under the name `component_id`.
 
-        Each executor reserves `cpu` cores, `memory_mb` and named `resources`, such as {"gpu": 1}, on its host. Raises
-        InvalidTopology if something is wrong with the component itself, and InvalidConfig if its config is invalid.
+        `parallelism` is the number of executors, and `tasks` the number of tasks that they run (default: one each).
+        `config` overrides settings for this component. Each executor reserves `cpu` cores, `memory_mb` and named
+        `resources`, such as {"gpu": 1}, on its host. Raises InvalidTopology if something is wrong with the component
+        itself, and InvalidConfig if its config is invalid.
 
         >>> builder = TopologyBuilder("words")
         >>> builder.set_spout("words", IterableSpout(["rain", "sun"], outputs=["word"]))
@@ -198,9 +204,9 @@ class TopologyBuilder:
         cost: Cost | None = None,
         ordered: bool = True,
     ) -> BoltDeclarer:
-        """Add a copy of the bolt.
+        """Add a copy of `bolt` under the name `component_id`, and return a BoltDeclarer to subscribe it to streams.
 
-        Use the returned object to subscribe it to streams. Raises the same errors as `set_spout`.
+        `parallelism`, `tasks`, `config`, `cpu`, `memory_mb` and `resources`, and the errors, are as in `set_spout`.
 
         `rate` limits the calls per second across all of the bolt's tasks. `cost` is a function of the tuple or batch
         that returns how many calls it counts as. To apply several limits, pass a tuple as `rate`, and return a tuple
@@ -232,29 +238,26 @@ class TopologyBuilder:
         return BoltDeclarer(self, len(self._components) - 1)
 
     def warn(self, text: str) -> None:
-        """Add to the topology's `warnings`, which `local` and `submit` print. For code that builds on this class."""
+        """Add `text` to the topology's `warnings`, which `local` and `submit` print. Intended for libraries."""
         self._warnings_given += (text,)
 
     def mark_automatic_name(self, spout_id: str) -> None:
-        """Mark this spout's id as generated, so that a deploy checks that it still reads the same input.
-
-        For code that builds on this class.
-        """
+        """Mark `spout_id` as generated, so that deploys check that it reads the same input. Intended for libraries."""
         self._components = [
             replace(one, has_automatic_name=True) if one.id == spout_id else one for one in self._components
         ]
 
     def require_exactly_once(self, sink_id: str, reason: str) -> None:
-        """Reject at-least-once delivery for this sink, even if it is set later. `reason` includes the fix.
+        """Reject at-least-once delivery for the sink `sink_id`, even if it is set later. Intended for libraries.
 
-        For code that builds on this class.
+        `reason` is the error message, including the fix.
         """
         self._components = [
             replace(one, exactly_once_reason=reason) if one.id == sink_id else one for one in self._components
         ]
 
     def set_script(self, text: str, outline: Outline) -> None:
-        """Record the SQL that the components were built from, so that users see its names. Used by `rainband.sql`."""
+        """Record the SQL `text` and its `outline`, so that users see the script's names. Used by `rainband.sql`."""
         self._script, self._outline = text, outline
 
     def _note_earlier_form(self, names: Iterable[str], earlier: TopologyBuilder) -> None:
@@ -286,8 +289,9 @@ class TopologyBuilder:
     ) -> None:
         """Run the topology in this process, as `rainband local` does, until its input has ended or you press Ctrl-C.
 
-        The arguments correspond to that command's `--state`, `--for` and `--timeout`. If the command would fail, for
-        example because rows became dead letters, this prints why, and raises SystemExit with the same exit code.
+        `state`, `for_s` and `timeout_s` correspond to that command's `--state`, `--for` and `--timeout`. If the command
+        would fail, for example because rows became dead letters, this prints why, and raises SystemExit with the same
+        exit code.
 
         If the file is merely being imported, this returns immediately. `rainband submit` and `rainband local` then use
         this builder's topology, with their own options.

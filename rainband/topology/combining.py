@@ -13,11 +13,11 @@ from rainband.topology.tuples import Tuple
 
 @dataclass(frozen=True)
 class Combiner:
-    """The return value of a StatefulBolt's `__combiner__(self)` method. `rainband.aggregates` is built on it.
+    """Declares how a StatefulBolt's input is pre-aggregated before the shuffle. Return it from `__combiner__(self)`.
 
-    Upstream tasks pre-aggregate the rows for each key into one partial result. `receive(partial)` is then called
-    instead of `execute`, with the key and the latest event time of those rows. Rows that cannot be pre-aggregated still
-    reach `execute`.
+    `rainband.aggregates` is built on it. Upstream tasks pre-aggregate the rows for each key into one partial result.
+    `receive(partial)` is then called instead of `execute`, with the key and the latest event time of those rows. Rows
+    that cannot be pre-aggregated still reach `execute`.
 
     Every `kind` except "custom" reads the numbers in `field`. Its partial result is a number or, for "mean", the sum
     and the count. The partial result for "custom" is `add(... add(start(), first) ..., last)`, computed in the sender's
@@ -30,7 +30,7 @@ class Combiner:
     """
 
     KEY_FIELDS: ClassVar[str] = KEY_FIELDS
-    """As the first of the bolt's `outputs`, it stands for the fields by which the bolt is grouped."""
+    """A placeholder for the bolt's grouping fields, for use as the first of its `outputs`."""
 
     kind: Literal["count", "sum", "min", "max", "mean", "custom"]
     receive: Callable[[Any], object]

@@ -18,10 +18,11 @@ from rainband.topology.secrets import Secrets
 
 
 class TopologyContext:
-    """Passed to `open` and `prepare`. Each task has its own, with its own copy of `config`.
+    """Describes a running task, and gives it access to its `config`, secrets, metrics and error reporting.
 
-    `task_index` numbers the component's tasks from 0. Task ids are unique within the topology. `worker_tasks` are the
-    tasks that were in the same process when this one started.
+    Each task receives its own in `open` or `prepare`, with its own copy of `config`. `topology` and `component` are
+    names. `task_index` numbers the component's tasks from 0, and `task_id` is unique within the topology.
+    `worker_tasks` are the tasks that were in the same process when this one started.
 
     `fencing_token` is a number for conditional writes. It increases whenever the task gets a new owner, after a crash,
     a move or a new submission, so a database can reject writes from a previous owner.
@@ -78,11 +79,11 @@ class TopologyContext:
         return self._plan
 
     def tasks(self, component: str | None = None) -> tuple[int, ...]:
-        """The sorted task ids of a component, by default of this one. Raises UsageError for an unknown component."""
+        """Return the sorted task ids of `component` (default: this one). Raises UsageError if it is unknown."""
         return tuple(self._plan.tasks[self._known(component)])
 
     def fields(self, component: str | None = None, stream: str = "default") -> tuple[str, ...]:
-        """The field names of a stream. Raises UsageError for an unknown component or stream."""
+        """Return the field names of `stream` of `component` (default: this one). Raises UsageError if unknown."""
         name = self._known(component)
         streams = self._plan.components[name].streams
         if stream not in streams:
@@ -91,7 +92,7 @@ class TopologyContext:
         return streams[stream].fields
 
     def secret(self, name: str) -> str:
-        """The current value of a secret on this machine. Secrets are not part of the topology.
+        """Return the current value of the secret `name` on this machine. Secrets are not part of the topology.
 
         In tests, pass `secrets={name: text}`. On a cluster, the secret is the file NAME (mode 0600) in the directory
         given to the supervisor with --secrets, or RAINBAND_SECRET_NAME in the supervisor's environment. Raises
@@ -100,10 +101,7 @@ class TopologyContext:
         return self._secrets.find(name)
 
     def report_error(self, error: BaseException) -> None:
-        """Record an error as if it had been raised, without failing a tuple.
-
-        Raises UsageError if it is not an exception.
-        """
+        """Record `error` as if it had been raised, without failing a tuple. Raises UsageError for a non-exception."""
         if not isinstance(error, BaseException):
             raise UsageError(
                 f"'{self.component}' reported {error!r:.80}, which is not an exception",
@@ -113,7 +111,7 @@ class TopologyContext:
             self._report_error(error)
 
     def report_notice(self, text: str, *, code: str = Notice.code) -> None:
-        """Show a message alongside the errors, without counting it as one. Every call is shown, so avoid repeats.
+        """Show `text` alongside the errors, without counting it as one. Every call is shown, so avoid repeats.
 
         Programs can recognize its record by `code`.
         """
@@ -124,7 +122,7 @@ class TopologyContext:
     def report_outage(self, reason: str | BaseException | None, *, kind: str = "") -> None:
         """Report that this task cannot work, for example because its server is down. Pass None once it recovers.
 
-        Until then, the topology counts as failing, and the web UI and `rainband health` show the reason. `kind` is
+        Until then, the topology counts as failing, and the web UI and `rainband health` show `reason`. `kind` is
         "service" if waiting may help, or "bug", which ends a local run. A spout's default is "service". In a bolt, the
         exception decides, and a text means "service" unless it quotes a typical bug, such as "KeyError: 'id'".
         """
@@ -137,7 +135,7 @@ class TopologyContext:
     def report_degraded(self, reason: str | None) -> None:
         """Report that this task is working but impaired, for example by stale data. Pass None once it recovers.
 
-        Until then, the topology counts as degraded, and the web UI and `rainband health` show the reason.
+        Until then, the topology counts as degraded, and the web UI and `rainband health` show `reason`.
         """
         self.metrics.degraded = str(reason or "")
 
@@ -160,12 +158,12 @@ class TopologyContext:
         state: object = None,
         message_id: object = None,
     ) -> None:
-        """Dead-letter a row without failing the call.
+        """Dead-letter the row `values` for `reason`, without failing the call.
 
-        Available in bolts of stateful topologies, and in a ReliableSpout.
-
-        The row came from `stream` of `component` (default: this one), and `origin` is its location there, such as a
-        line. If you pass `state`, a replay gets its rows from your component's `rows_of_letter(values, state)`.
+        Available in bolts of stateful topologies, and in a ReliableSpout. `fields` names the values, and `message_id`
+        is stored with them. The row came from `stream` of `component` (default: this one), and `origin` is its location
+        there, such as a line. If you pass `state`, a replay gets its rows from your component's `rows_of_letter(values,
+        state)`.
         """
         why = describe_error(reason) if isinstance(reason, BaseException) else str(reason)
         self._give_up(
@@ -183,14 +181,17 @@ class TopologyContext:
         stream: str = "default",
         late_by_s: Seconds = 0.0,
     ) -> None:
-        """Like `dead_letter`, for a row that reached a bolt `late_by_s` seconds too late."""
+        """Report the row `values` as late by `late_by_s` seconds.
+
+        `reason`, `fields`, `component` and `stream` work as in `dead_letter`.
+        """
         self._give_up(
             source=component or self.component, stream=stream, fields=tuple(fields), values=tuple(values),
             reason=str(reason), late_by_s=float(in_seconds(late_by_s)),
         )  # fmt: skip
 
     def feed(self, tend: Callable[[], None]) -> Feed:
-        """For a ReliableSpout that emits whole batches, as `SourceSpout` does. Call it once, in `open`.
+        """Return the Feed through which a ReliableSpout emits whole batches. Call it once, in `open`.
 
         `tend` is called about twice a second, even while the spout is paused or throttled.
         """
@@ -199,11 +200,11 @@ class TopologyContext:
         return self._make_feed(tend)
 
     def adder(self, stream: str) -> Adder | None:
-        """For libraries: a faster way to emit (key, number) rows to a bolt with a `Combiner`, where available."""
+        """Return a faster way for libraries to emit (key, number) rows on `stream` to a `Combiner`, or None."""
         return self._make_adder(stream)
 
     def mailbox(self, size: int = 1024) -> Mailbox:
-        """The queue through which other threads emit, ack and fail for a spout or a MailboxBolt.
+        """Return the queue through which other threads emit, ack and fail for a spout or a MailboxBolt.
 
         Call it in `open` or `prepare`. It holds `size` entries. Raises UsageError in async and blocking components,
         and in spouts with a position.
@@ -213,13 +214,13 @@ class TopologyContext:
         return self._make_mailbox(size)
 
     def count_rows(self, *, executed: int = 0, emitted: int = 0) -> None:
-        """For tuples that carry a table: add this many rows to the statistics, on top of one per tuple."""
+        """Add `executed` and `emitted` rows to the statistics, beyond one per tuple, if tuples carry tables."""
         self.metrics.has_tables = True
         self.metrics.more_executed += executed
         self.metrics.more_emitted += emitted
 
     def counter(self, name: str) -> Counter:
-        """A value that only increases: `self.orders = context.counter("orders")`, then `self.orders.inc()`.
+        """Return the counter `name`, a metric that only increases: `context.counter("orders").inc()`.
 
         The component's statistics show the sum over its tasks, including counts from before a restart. The same name
         returns the same counter. Raises UsageError if a gauge or histogram has that name.
@@ -227,14 +228,15 @@ class TopologyContext:
         return self.metrics.counter(name)
 
     def gauge(self, name: str) -> Gauge:
-        """A value that can go up and down: `context.gauge("temperature").set(21.5)`. Each task reports its last value.
+        """Return the gauge `name`, a metric that can go up and down: `context.gauge("temperature").set(21.5)`.
 
-        If a spout sets the gauge "lag" to the number of rows waiting in its source, `rainband monitor` shows it.
+        Each task reports its last value. If a spout sets the gauge "lag" to the number of rows waiting in its source,
+        `rainband monitor` shows it.
         """
         return self.metrics.gauge(name)
 
     def histogram(self, name: str) -> Observations:
-        """The distribution of non-negative values: `context.histogram("price").observe(9.99)`.
+        """Return the histogram `name`, for non-negative values: `context.histogram("price").observe(9.99)`.
 
         The component's statistics show quantiles over all tasks, with an error of at most 2%.
         """

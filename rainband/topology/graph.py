@@ -33,7 +33,7 @@ def checked_topology(topology: object) -> Topology:
 
 
 class Topology:
-    """The result of `TopologyBuilder.create_topology()`, which can be submitted to any cluster.
+    """A validated graph of spouts and bolts, which can be submitted to any cluster. `create_topology()` builds it.
 
     `warnings` holds human-readable messages. `project` is the directory whose code is sent to the cluster, if known.
     `script` is the SQL that the topology was built from, or "".
@@ -53,6 +53,7 @@ class Topology:
 
     @property
     def name(self) -> str:
+        """The topology's name."""
         return self.plan.name
 
     @property
@@ -83,7 +84,7 @@ class Topology:
         return self.plan.digest()
 
     def load(self, component: str) -> Any:
-        """A new, independent copy of a component for one task. Raises UsageError for an unknown component."""
+        """Return a new, independent copy of `component` for one task. Raises UsageError if it is unknown."""
         if component not in self._snapshots:
             raise UsageError(f"there is no component {component!r}", did_you_mean(component, self._snapshots))
         taken = self._snapshots[component]
@@ -93,7 +94,7 @@ class Topology:
         return copy
 
     def custom_grouping(self, digest: str) -> CustomGrouping:
-        """A new copy of a custom grouping for one emitting task."""
+        """Return a new copy of the custom grouping with the SHA-256 `digest`, for one emitting task."""
         taken = self._groupings[digest]
         grouping = snapshot.copy_component(taken.original, taken.pickle)
         assert isinstance(grouping, CustomGrouping)

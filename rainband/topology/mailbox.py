@@ -32,10 +32,11 @@ class Recipient(Protocol):
 
 
 class Mailbox:
-    """Returned by `TopologyContext.mailbox`. Any thread may submit work at any time, and the task runs it in order.
+    """A thread-safe queue through which other threads emit, ack and fail. `TopologyContext.mailbox` returns it.
 
-    Other threads block while the mailbox is full, which applies backpressure to them. Once the task has ended, the
-    mailbox is `closed` and they get EmitRefused. Errors raised by the work are recorded as the task's errors.
+    Any thread may submit work at any time, and the task runs it in order. Other threads block while the mailbox is
+    full, which applies backpressure to them. Once the task has ended, the mailbox is `closed` and they get EmitRefused.
+    Errors raised by the work are recorded as the task's errors.
     """
 
     def __init__(self, recipient: Recipient, size: int) -> None:
@@ -53,30 +54,33 @@ class Mailbox:
         return self._recipient.context
 
     def emit(self, values: Sequence[object], **options: Any) -> None:
-        """Like the component's `emit`.
+        """Emit `values` on behalf of the component. `options` are those of its `emit`.
 
         A spout's row waits here while the spout is paused or has too many pending tuples.
         """
         self._put((self._emit, (values, options), True))
 
     def ack(self, tup: Tuple) -> None:
-        """Like the bolt's `ack`."""
+        """Ack the tuple on behalf of the bolt."""
         self.call(self._recipient.instance.ack, tup)
 
     def fail(self, tup: Tuple) -> None:
-        """Like the bolt's `fail`."""
+        """Fail the tuple on behalf of the bolt."""
         self.call(self._recipient.instance.fail, tup)
 
     def finish(self) -> None:
-        """Like the spout's `finish`."""
+        """Call the spout's `finish`, to signal that it will emit no new rows."""
         self.call(lambda: self._recipient.instance.finish())
 
     def call(self, function: Callable[..., object], *arguments: Any, needs_room: bool = False) -> None:
-        """Have the task call a function, which may emit and ack. With `needs_room`, it waits like a spout's row."""
+        """Have the task run `function(*arguments)`, which may emit and ack. With `needs_room`, it waits like a row."""
         self._put((function, arguments, needs_room))
 
     def ask(self, function: Callable[..., T], *arguments: Any, needs_room: bool = False) -> T | None:
-        """Like `call`, but waits for the result, which is None after an error. The task itself cannot wait for it."""
+        """Have the task run `function(*arguments)`, and wait for the result, which is None after an error.
+
+        `needs_room` works as in `call`. Only other threads can use this, because a task cannot wait for itself.
+        """
         if threading.get_ident() == self._loop:
             raise EmitRefused("a task cannot wait for its own mailbox", "Use call() in callbacks")
         results: list[T | None] = []
@@ -92,14 +96,14 @@ class Mailbox:
         return results[0]
 
     def room(self) -> int:
-        """For a spout's callbacks: how many more rows may be pending. 0 while it is paused or throttled."""
+        """Return how many more rows may be pending, or 0 while paused or throttled. For a spout's callbacks."""
         return self._recipient.room()
 
     def count_unread(self, change: int) -> None:
-        """For a bolt's callbacks: add the tuples that it has handed off, and subtract those that the receiver has read.
+        """Add `change` to the number of tuples that the bolt has handed off and its receiver has not read yet.
 
-        The bolt receives no input while `max_in_flight` tuples are unread, and the topology is not drained while any
-        are.
+        Call it in the bolt's callbacks. The bolt receives no input while `max_in_flight` tuples are unread, and the
+        topology is not drained while any are.
         """
         self._recipient.count_unread(change)
 

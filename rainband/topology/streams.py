@@ -22,9 +22,9 @@ FIELD_LENGTH_MAX = 256
 
 
 class DirectStream:
-    """In `outputs`, a stream whose tuples are emitted to a specific task: `{"to": DirectStream("order", "n")}`.
+    """Declares a stream whose emitter chooses the receiving task: `outputs = {"to": DirectStream("order", "n")}`.
 
-    The names may also be given as one tuple or list, as elsewhere in `outputs`.
+    `fields` are its field names. They may also be given as one tuple or list, as elsewhere in `outputs`.
     """
 
     def __init__(self, *fields: str | Sequence[str]) -> None:

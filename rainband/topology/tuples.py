@@ -65,7 +65,7 @@ class Source:
 
 @mypyc_attr(acyclic=True)
 class Tuple:
-    """The values that a bolt receives. Supports `tup["word"]`, `tup[0]`, unpacking, `len` and iteration.
+    """A row of named values, as a bolt receives it. Supports `tup["word"]`, `tup[0]`, unpacking, `len` and iteration.
 
     It can also be read like a dict: with `get`, `keys`, `items`, `dict(tup)` and `{**tup}`. `x in tup` is true for the
     name of a field, and for a value. Iteration gives the values, as it does for a tuple.
@@ -90,7 +90,7 @@ class Tuple:
     def of(
         values: Sequence[Any], fields: Sequence[str], component: str = "", stream: str = "default", time: float = 0.0
     ) -> Tuple:
-        """Create a standalone tuple, which was not emitted by any task."""
+        """Create a standalone tuple of `values` named by `fields`, as if from `stream` of `component` at `time`."""
         return restored_tuple((*values, time), (component, stream, 0, tuple(fields), 0, True))
 
     def _with_values(self, values: tuple[Any, ...], time: object) -> Tuple:
@@ -144,22 +144,27 @@ class Tuple:
 
     @property
     def values(self) -> tuple[Any, ...]:
+        """The values, in the order of `fields`."""
         return self._values
 
     @property
     def fields(self) -> tuple[str, ...]:
+        """The field names, as declared in the emitter's `outputs`."""
         return self._source.fields
 
     @property
     def component(self) -> str:
+        """The name of the component that emitted the tuple."""
         return self._source.component
 
     @property
     def stream(self) -> str:
+        """The name of the stream on which the tuple was emitted."""
         return self._source.stream
 
     @property
     def task(self) -> int:
+        """The id of the task that emitted the tuple."""
         return self._source.task
 
     def __reduce__(self) -> tuple[object, ...]:

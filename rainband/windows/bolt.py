@@ -12,7 +12,7 @@ from rainband.windows.operator import WindowOperator
 
 
 class WindowedBolt(StatefulBolt, operator=WindowOperator):
-    """Calls `execute_window` once per key and window, when the watermark reaches the end of the window.
+    """A bolt that groups each key's tuples into windows, and calls `execute_window` when the watermark closes one.
 
     If you define `execute`, it is called for each tuple, once per window that contains it. Otherwise, the window
     buffers its tuples.
@@ -27,10 +27,10 @@ class WindowedBolt(StatefulBolt, operator=WindowOperator):
     """
 
     window: Any = None
-    """Tumbling, Sliding, Days, Weeks, Months, Sessions or Last, or a method `window(self, tup)` that returns one of
-    these or a pair (start, end)."""
+    """The kind of window: Tumbling, Sliding, Days, Weeks, Months, Sessions or Last. It may also be a method
+    `window(self, tup)` that returns one of these or a pair (start, end)."""
     early_s: Seconds | None = None
-    """If set, `early(window)` is called at this interval of real time, for open windows that have changed."""
+    """The processing-time interval at which `early(window)` is called for open windows that have changed, or None."""
 
     # By key: its open windows, or its sessions as (start, end, record, gap), and when the last session ended. With
     # `Last`, how many tuples came since the last window. By window: its tuples, and the time zone that a method chose.
@@ -42,10 +42,10 @@ class WindowedBolt(StatefulBolt, operator=WindowOperator):
     _zone = State("")
 
     def execute_window(self, window: Window, /) -> None:
-        """Called once for each window. The window's state is deleted afterwards."""
+        """Called once per key when `window` closes. The window's state is deleted afterwards."""
         raise NotImplementedError(f"{type(self).__name__} must define execute_window(self, window)")
 
     if TYPE_CHECKING:
 
         def early(self, window: Window) -> None:
-            """Called at the interval `early_s` for each open window that has changed."""
+            """Optional callback for early results, called every `early_s` for each open `window` that has changed."""

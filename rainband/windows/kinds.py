@@ -24,7 +24,10 @@ Span = tuple[float, float]
 
 
 class Window:
-    """A window that has closed or fired early. `tuples` is sorted by time, and empty if the bolt defines `execute`."""
+    """A window that has closed or fired early, covering the event times from `start` to `end`.
+
+    `tuples` is sorted by time, and empty if the bolt defines `execute`. `zone` is the time zone of `day`.
+    """
 
     __slots__ = ("_zone", "end", "start", "tuples")
 
@@ -44,9 +47,10 @@ class Window:
 
 
 class Aligned:
-    """Windows whose boundaries are the same for all keys."""
+    """The base class for windows whose boundaries are the same for all keys. Subclasses define `spans`."""
 
     zone: tzinfo = UTC
+    """The time zone in which `Window.day` is computed."""
     overlaps = False
     """Whether a moment can be in several windows."""
 
@@ -88,7 +92,7 @@ class Tumbling(Aligned):
 
 @dataclass(frozen=True)
 class Sliding(Aligned):
-    """Windows of `size_s` seconds that start every `every_s` seconds. They overlap if `every_s` is smaller.
+    """Sliding windows of `size_s` seconds that start every `every_s` seconds. They overlap if `every_s` is smaller.
 
     >>> views = StreamBuilder("views").source([5, 70], event_time=float).key_by(lambda at: "home")
     >>> [(one.start, one.value) for one in run_stream(views.window(Sliding(120, every_s=60), lateness_s=0).count())]
@@ -170,7 +174,7 @@ class Calendar(Aligned):
             raise InvalidTopology(what, 'Use a name such as "Europe/Berlin"') from None
 
     def day_of(self, time: float) -> date:
-        """The date of a Unix time in this calendar's time zone, such as the `start` of a stream's window.
+        """The date of the Unix `time` in this calendar's time zone, such as the `start` of a stream's window.
 
         >>> Days("Asia/Tokyo").day_of(1740754800)
         datetime.date(2025, 3, 1)
@@ -178,7 +182,7 @@ class Calendar(Aligned):
         return _date(time, self.zone)
 
     def first_day(self, day: date) -> date:
-        """The day on which the window of `day` starts."""
+        """Return the first day of the window that contains `day`."""
         raise NotImplementedError
 
     def next_first_day(self, first: date) -> date:
@@ -199,7 +203,7 @@ class Calendar(Aligned):
 
 
 class Days(Calendar):
-    """Windows from midnight to midnight."""
+    """Calendar windows from midnight to midnight in the time zone `zone`. A day may have 23 or 25 hours."""
 
     def first_day(self, day: date) -> date:
         return day
@@ -209,7 +213,7 @@ class Days(Calendar):
 
 
 class Weeks(Calendar):
-    """Windows from Monday to Monday."""
+    """Calendar windows from Monday to Monday in the time zone `zone`."""
 
     def first_day(self, day: date) -> date:
         return day - timedelta(days=day.weekday())
@@ -219,7 +223,7 @@ class Weeks(Calendar):
 
 
 class Months(Calendar):
-    """Windows from the first day of a month to the first day of the next."""
+    """Calendar windows from the first day of a month to the first day of the next, in the time zone `zone`."""
 
     def first_day(self, day: date) -> date:
         return day.replace(day=1)
@@ -245,7 +249,7 @@ def _midnight(day: date, zone: tzinfo) -> float:
 
 @dataclass(frozen=True)
 class Sessions:
-    """Groups tuples that are less than `gap_s` apart. A session ends `gap_s` after its last tuple.
+    """Session windows, which group tuples less than `gap_s` apart. A session ends `gap_s` after its last tuple.
 
     >>> clicks = StreamBuilder("clicks").source([5, 20, 100], event_time=float).key_by(lambda at: "ann")
     >>> [(one.start, one.end) for one in run_stream(clicks.window(Sessions(gap_s=30), lateness_s=0).count())]
@@ -264,7 +268,10 @@ class Sessions:
 
 @dataclass(frozen=True)
 class Last:
-    """A key's last `count` tuples, in arrival order. Fires every `every` tuples, and at the end of the input."""
+    """Count windows of a key's last `count` tuples, in arrival order.
+
+    A window fires every `every` tuples (default: `count`), and at the end of the input.
+    """
 
     count: int
     every: int = 0
@@ -284,7 +291,7 @@ def before(end: float) -> float:
 
 
 def describe(kind: object) -> str:
-    """Return a string that is identical for equivalent windows, whether their size is written as 60 or 60.0."""
+    """Return a canonical string for the window `kind`, whether its size is written as 60 or 60.0."""
     if isinstance(kind, (Tumbling, Sliding, Sessions, Last)):
         return f"{type(kind).__name__}({', '.join([f'{size:.15g}' for size in astuple(kind)])})"
     return repr(kind) if isinstance(kind, Calendar) else "chosen for each tuple"

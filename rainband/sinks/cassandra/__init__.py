@@ -38,7 +38,7 @@ ABOUT_VALUE = re.compile(
 
 
 class CassandraSink(TableSink):
-    """Upserts each tuple into `table` by `key`, matching fields to columns by name.
+    """Upserts each tuple into a Cassandra `table` by `key`, matching fields to columns by name.
 
     `key` names the columns of the table's primary key. A tuple deletes its row instead if its fields match `delete_if`,
     such as `{"op": "delete"}`, and all rows if they match `truncate_if`. Repeating a write is idempotent, and never

@@ -35,7 +35,7 @@ ABOUT_ARGUMENT = re.compile(
 
 
 class ClickHouseSink(TableSink):
-    """Inserts each tuple into `table`, matching fields to columns by name.
+    """Inserts each tuple into a ClickHouse `table`, matching fields to columns by name.
 
     Each row is written exactly once if the table has a deduplication window. If it has none, the sink warns you. With
     `key`, the table must be a ReplacingMergeTree, and a tuple replaces the row with the same key. It deletes that row

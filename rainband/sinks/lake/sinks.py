@@ -124,7 +124,7 @@ class LakeSink(TableSink):
             writer.delete_all()
 
     def needs_replaced_rows(self) -> bool:
-        """A subclass that overrides `write` may need them. Truncation also depends on the order of rows across keys."""
+        """Return True only with `truncate_if`, which depends on the order of rows, or if `write` is overridden."""
         return not self.writes_columns() or bool(self._deletions.truncate_if)
 
     def writes_columns(self) -> bool:
@@ -150,7 +150,7 @@ class LakeSink(TableSink):
             yield from uncommitted(table)
 
     def discard_staged(self, batches: Sequence[str]) -> None:
-        """Delete the given `staged_batches`, so that their rows never reach the table."""
+        """Delete these `batches`, named as in `staged_batches`, so that their rows never reach the table."""
         from rainband.sinks.lake.staged import batches_in, file_of
 
         with self._existing_table() as table:
@@ -292,7 +292,8 @@ class DeltaSink(LakeSink):
     """Writes each tuple exactly once to the Delta Lake table at `path`, a folder or URL. Requires the `delta` extra.
 
     `settings` holds storage options for `deltalake`. `secret` names a secret with more of them, one `name=value` per
-    line. The other arguments are the same as for `IcebergSink`, except that `partition_by` accepts only field names.
+    line. `key`, `of`, `delete_if`, `truncate_if`, `owns_table`, `commit_s` and `commit_bytes` work as in `IcebergSink`.
+    So does `partition_by`, but it accepts only field names.
     """
 
     _library = "deltalake", "delta"

@@ -50,7 +50,7 @@ def refusal_of(reason: str) -> Step:
 
 
 class MongoSink(TableSink):
-    """Inserts each tuple exactly once into `collection`, as a document with its fields.
+    """Inserts each tuple exactly once into a MongoDB `collection`, as a document with its fields.
 
     With `key`, a tuple replaces the document with the same key. It deletes that document instead if its fields match
     `delete_if`, such as `{"op": "delete"}`, and all documents if they match `truncate_if`. `url` has the form
@@ -139,7 +139,7 @@ class MongoSink(TableSink):
             writer.mongo.close()
 
     def statement(self, row: dict[str, Any]) -> tuple[str, dict[str, Any]]:
-        """Return the command for a row, and the row's entry in that command. Raises ValueError or TypeError."""
+        """Return the command for `row`, and its entry in that command. Raises ValueError or TypeError."""
         if self.delete_if:
             deletions = self._deletions
             marks = {name: row.pop(name) for name in self.delete_if}

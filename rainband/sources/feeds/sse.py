@@ -33,7 +33,7 @@ class SseSpout(FeedSpout[Model]):
     `event` selects the event types to emit (default: all). Without `outputs` and `of`, the data is emitted in the field
     "line". With either of them, it is parsed as a JSON object, unless you set `format`. `metadata` can add the fields
     "event" or "event_id". An event larger than `max_bytes` is dead-lettered. With `timeout_s`, receiving nothing for
-    that long counts as a failure.
+    that long counts as a failure. `event_time` works as in `SourceSpout`.
 
     `secret` names a secret that contains a bearer token, or the value for `token_header`. If you omit `url`, the secret
     contains the URL instead. `headers` are sent with each request; neither they nor the token are forwarded to another

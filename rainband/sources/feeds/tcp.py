@@ -34,7 +34,7 @@ class SocketSpout(FeedSpout[Model]):
 
     Without `outputs` and `of`, each line is emitted in the field "line". With either of them, it is parsed as a JSON
     object, unless you set `format`. A line longer than `max_bytes` is dead-lettered. With `timeout_s`, receiving
-    nothing for that long counts as a failure.
+    nothing for that long counts as a failure. `event_time` works as in `SourceSpout`.
     """
 
     def __init__(

@@ -43,7 +43,7 @@ class WebSocketSpout(FeedSpout[Model]):
     `send` is sent on every new connection, for example to subscribe: a string, bytes, a dict for JSON, or a list of
     these. Without `outputs` and `of`, each message is emitted in the field "line". With either of them, it is parsed as
     a JSON object, unless you set `format`. A message larger than `max_bytes` closes the connection. With `timeout_s`,
-    receiving nothing for that long counts as a failure.
+    receiving nothing for that long counts as a failure. `event_time` works as in `SourceSpout`.
 
     `heartbeat` is a message that is sent every `heartbeat_s` seconds. `skip` describes messages to ignore, such as
     heartbeat replies: an exact string, a dict of values that a JSON object must contain, or a list of these.

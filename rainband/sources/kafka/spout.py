@@ -30,17 +30,17 @@ SECONDS_MAX = 1e11  # a larger time is probably in milliseconds
 
 
 def written_at(spout: KafkaSpout, values: Sequence[object], stream: str) -> float:
-    """The timestamp of the message being decoded, or the current time if a test supplies the rows."""
+    """Return the default event time of `spout`: the message's timestamp. `values` and `stream` are ignored."""
     return spout.written_at if spout.written_at is not None else datetime.now(UTC).timestamp()
 
 
 class KafkaSpout(SourceSpout[Model]):
-    """Reads a `topic`, a list of topics, or all topics that match a pattern: `re.compile(...)`, or a string that starts
-    with "^".
+    """Reads a Kafka `topic` from the bootstrap `servers`.
 
-    Messages are JSON objects unless you set `format`. `metadata` can add the fields "key", "headers", "topic",
-    "partition", "offset" or "timestamp". Messages without a value are skipped; with `tombstones`, they are emitted with
-    their fields set to None. Without `event_time`, the message timestamps are used.
+    `topic` may also be a list, or a pattern: `re.compile(...)`, or a string that starts with "^". `outputs` and `of`
+    work as in `SourceSpout`. Messages are JSON objects unless you set `format`. `metadata` can add the fields "key",
+    "headers", "topic", "partition", "offset" or "timestamp". Messages without a value are skipped; with `tombstones`,
+    they are emitted with their fields set to None. Without `event_time`, the message timestamps are used.
 
     `start` specifies where to start reading a topic: "earliest", "latest", a datetime, seconds since 1970, or
     "committed" for the offsets of `group`. With `group`, offsets are committed once their rows are safe. `settings` are
@@ -63,6 +63,7 @@ class KafkaSpout(SourceSpout[Model]):
     follow_s: Seconds = 30.0
     """The interval at which the spout looks for new topics that match its pattern."""
     written_at: float | None = None
+    """The timestamp of the message that is being decoded, in seconds since 1970, or None if it has none."""
     __metadata: tuple[str, ...] = ()
     __tombstones = False
     __marks_tombstones = False

@@ -27,10 +27,10 @@ class KinesisSpout(MessageSpout[Model]):
     """Reads an Amazon Kinesis `stream` exactly once, following shard splits and merges in order.
 
     `stream` is a name or an ARN. `region` and `endpoint` override boto3's defaults. `secret` overrides its credentials,
-    and names a secret with the lines `aws_access_key_id=...` and `aws_secret_access_key=...`. Records are JSON unless
-    you set `format`. `metadata` can add the fields "partition_key", "shard", "sequence_number" or "timestamp". `start`
-    specifies where to start reading: "earliest", "latest", or a datetime. A shard without a backlog is polled every
-    `poll_s`.
+    and names a secret with the lines `aws_access_key_id=...` and `aws_secret_access_key=...`. `outputs`, `of` and
+    `event_time` work as in `SourceSpout`. Records are JSON unless you set `format`. `metadata` can add the fields
+    "partition_key", "shard", "sequence_number" or "timestamp". `start` specifies where to start reading: "earliest",
+    "latest", or a datetime. A shard without a backlog is polled every `poll_s`.
 
     An aggregated record with a key that belongs to another shard is dropped, because the Kinesis Producer Library
     resends its records. If your producer does not, set `keep_misplaced`.

@@ -37,15 +37,15 @@ class Change(NamedTuple):
 
 
 class MongoChanges(MessageSpout[Model]):
-    """Reads the change stream of a `collection`, or of several, exactly once.
+    """Reads the change stream of a MongoDB `collection`, or of several, exactly once.
 
     With `snapshot`, existing documents are emitted first.
 
     The fields are those in `outputs` or `of`, or else "table" and the dict "row". They are followed by `op_field`,
     whose value is "snapshot", "insert", "update", "delete" or "truncate". `metadata` can add "table", "_id", "before"
-    or "timestamp". ObjectIds are converted to strings. With `exact_values`, ObjectIds and other types that have no
-    Python equivalent are kept as values that only `MongoSink` understands. This is the default if the spout has no
-    model and only such sinks consume it.
+    or "timestamp". `event_time` names the field that has each row's time. ObjectIds are converted to strings. With
+    `exact_values`, ObjectIds and other types that have no Python equivalent are kept as values that only `MongoSink`
+    understands. This is the default if the spout has no model and only such sinks consume it.
 
     `url` has the form `mongodb://user:password@host/shop`. Alternatively, `secret` names a secret that contains the
     URL.

@@ -23,12 +23,12 @@ from rainband.sources.spout import Model
 
 
 class NatsSpout(MessageSpout[Model]):
-    """Reads a JetStream `stream` exactly once. Messages that were removed before they were read are reported.
+    """Reads a NATS JetStream `stream` exactly once. Messages that were removed before they were read are reported.
 
     `subjects` limits it to some subjects, which may have wildcards. Each of them is a partition, so several tasks can
     read them in parallel. `start` specifies where to start reading: "earliest", "latest", or a datetime in the past.
     Messages are JSON objects unless you set `format`. `metadata` can add the fields "subject", "sequence", "timestamp"
-    or "headers".
+    or "headers". `outputs`, `of` and `event_time` work as in `SourceSpout`.
 
     `url` has the form `nats://user:password@host:4222` or `nats://token@host`. Alternatively, `secret` names a secret
     that contains the URL. `tls://` connects over TLS, using the certificate files in `tls`. `credentials` is the path

@@ -28,17 +28,17 @@ SLOT = re.compile(r"[a-z0-9_]{0,63}")
 
 
 class PostgresChanges(MessageSpout[Model]):
-    """Reads the changes to a `table`, or to several, exactly once via logical replication.
+    """Reads the changes to a PostgreSQL `table`, or to several, exactly once via logical replication.
 
     With `snapshot`, existing rows are emitted first.
 
     The fields are the columns in `outputs` or `of`, or else "table" and the dict "row". They are followed by
     `op_field`, whose value is "snapshot", "insert", "update", "delete" or "truncate". `metadata` can add "table",
-    "before", "lsn" or "timestamp". A large value that an update left unchanged is emitted as `msgspec.UNSET`; with
-    `fetch_unchanged`, it is read from the table instead. This is the default if the topology has any sink other than a
-    keyed `SqlSink`, which keeps the previous value. With `exact_values`, intervals and arrays that Python cannot
-    represent exactly are kept in PostgreSQL's text format. This is the default if the fields come from `outputs` and
-    are written only to `SqlSink`.
+    "before", "lsn" or "timestamp". `event_time` names the field that has each row's time. A large value that an update
+    left unchanged is emitted as `msgspec.UNSET`; with `fetch_unchanged`, it is read from the table instead. This is the
+    default if the topology has any sink other than a keyed `SqlSink`, which keeps the previous value. With
+    `exact_values`, intervals and arrays that Python cannot represent exactly are kept in PostgreSQL's text format. This
+    is the default if the fields come from `outputs` and are written only to `SqlSink`.
 
     `url` has the form `postgresql://user:password@host/shop?sslmode=verify-full`. Alternatively, `secret` names a
     secret that contains the URL. The `slot` and the `publication` are created if they do not exist, and their names

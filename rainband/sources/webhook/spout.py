@@ -28,7 +28,8 @@ class WebhookSpout(MessageSpout[Model]):
     A body is a JSON object, a JSON array or JSON lines, unless you set `format`, and is limited to `max_bytes`. While
     `in_flight` requests are pending, or the topology is not accepting rows, it responds with 429. `secret` names a
     secret that contains the token that senders must present, and is optional only on loopback. `tls` specifies the
-    certificate files for HTTPS. `metadata` can add the fields "headers", "query" or "timestamp".
+    certificate files for HTTPS. `metadata` can add the fields "headers", "query" or "timestamp". `outputs`, `of` and
+    `event_time` work as in `SourceSpout`.
     """
 
     def __init__(

@@ -33,11 +33,10 @@ PENDING = 256  # Storm has no limit of its own, and pipes are slow enough for a 
 
 
 def export_storm(topology: Topology, directory: str | Path, *, python: str = "python3") -> list[str]:
-    """Write topology.yaml and topology.jar to the directory, and return the ways in which Storm will behave
-    differently.
+    """Export `topology` to `directory` for Apache Storm, and return the ways in which Storm will behave differently.
 
-    `python` is the interpreter on the Storm hosts, which must have rainband installed. Raises InvalidTopology, listing
-    everything that Storm does not support, or UsageError.
+    It writes topology.yaml and topology.jar. `python` is the interpreter on the Storm hosts, which must have rainband
+    installed. Raises InvalidTopology, listing everything that Storm does not support, or UsageError.
     """
     import yaml
 

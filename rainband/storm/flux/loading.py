@@ -30,7 +30,7 @@ def load_flux(
     resources: str | Path | None = None,
     options: Mapping[str, Any] | None = None,
 ) -> Topology:
-    """Load a topology from a Flux file. `options` overrides the file's `config`.
+    """Load a topology from the Flux file at `path`. `options` overrides the file's `config`.
 
     `${name}` is substituted from the properties file `filter`. With `env_filter`, `${ENV-NAME}` is substituted from the
     environment. Shell components run in `resources`. The topology's code is the directory that contains the file, or

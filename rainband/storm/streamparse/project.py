@@ -51,7 +51,7 @@ class ProjectConfig(msgspec.Struct):
 def load_streamparse(
     path: str | Path, *, environment: str | None = None, options: Mapping[str, Any] | None = None
 ) -> Topology:
-    """Load a topology from a file in a streamparse project. It is named after the file, and its code is src/.
+    """Load a topology from the file at `path` in a streamparse project. It is named after the file; its code is src/.
 
     `options` overrides the `config` of the topology class, which in turn overrides the options of `environment` in
     config.json. Raises UsageError, InvalidConfig or InvalidTopology.
