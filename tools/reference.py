@@ -10,12 +10,13 @@ import inspect
 import json
 import re
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from functools import cache
 from importlib import import_module
 from itertools import pairwise
 from pathlib import Path
-from typing import Any
+from pkgutil import resolve_name
+from typing import Any, is_typeddict
 
 import click
 
@@ -29,13 +30,35 @@ LIBRARIES = (
 )  # fmt: skip
 MODULES = ("rainband", *[f"rainband.{name}" for name in LIBRARIES])
 EARLIER_NAMES = {"LookupBolt", "lookup"}
+# Users meet these as a return value or as `**options`, but no package exports them.
+UNEXPORTED = {
+    "rainband": ["rainband.topology.builder:BoltDeclarer"],
+    "streams": [
+        "rainband.streams.enriching:EnrichOptions",
+        "rainband.streams.sides:SideOptions",
+        *[f"rainband.streams.steps:{name}" for name in ("Calls", "KeyedCalls", "KeyedOptions", "Placement", "Updates")],
+        *[f"rainband.streams.steps:{name}" for name in ("Options", "Resources", "Retries")],
+    ],
+    "tables": ["rainband.tables.bolt:Asking"],
+}
+# rainband creates the instances of these classes, so their constructors are left out.
+NOT_CONSTRUCTED = {
+    "BoltDeclarer", "BoltRun", "Completed", "Feed", "KeyedStream", "ListEditor", "LocalRunning", "Mailbox", "Running",
+    "Scope", "Stream", "Topology", "TopologyContext", "TopologyRun", "Tuple", "WindowOperator", "WindowedStream",
+}  # fmt: skip
+# The members that these classes add only serve their own implementation, and are left out.
+IMPLEMENTATIONS = {
+    "CallPart", "ForeignBolt", "ForeignSpout", "HttpSink", "MessageSink", "MqttSink", "NatsSink", "RabbitSink",
+    "ShellBolt", "ShellSpout", "StateDeclaration", "WindowOperator", "_BuiltIn",
+}  # fmt: skip
 INTRODUCTION = """\
 Each package has a page. The examples leave out their imports: import each name from the package that lists it here.
 `rainband` also exports windows, `LocalCluster`, `run_bolt`, `run_topology`, `complete_topology`,
 and the adapters for Storm components.
 
-Optional callbacks are described with their topics: `tick`, `on_end` and `execute_batch` in
-[Topologies](programming/topologies.md), `position` and `seek` in [Acking and replay](programming/acking.md)."""
+In all signatures, `tup` is a [Tuple](api/rainband.md#tuple), `tups` is a batch of them, and `context` describes the
+running task. `Seconds` is a number or a `timedelta`. A callback whose return type is `Returned` may be `async`.
+`**options: Unpack[Name]` accepts the optional keyword arguments that are listed under that name."""
 ABOUT = {
     "rainband": "Spouts, bolts, state, joins, and the cluster client.",
     "errors": "Import these from `rainband`, except for SQL, table and DRPC errors, which are in their own packages.",
@@ -54,6 +77,8 @@ def api() -> dict[str, list[str]]:
                 is_error = isinstance(value, type) and issubclass(value, Exception)
                 # What a library shares with `rainband` ends up on the library's page.
                 places[value] = "errors" if is_error else page_of(module.__name__), name
+    for page, paths in UNEXPORTED.items():
+        places |= {value: (page, value.__name__) for value in map(resolve_name, paths)}
     links = {value: f"{page}.md#{name.lower()}" for value, (page, name) in places.items()}
     entries: dict[str, dict[str, list[str]]] = {page_of(name): {} for name in (*MODULES, "beam", "errors")}
     for value, (page, name) in places.items():
@@ -78,8 +103,8 @@ def entry(name: str, value: Any, links: dict[object, str]) -> Iterator[str]:
     yield f"## {name}"
     if not isinstance(value, type):
         yield from (signature(name, value), text_of(value))
-    elif issubclass(value, Exception):
-        yield f"Subclass of `{value.__bases__[0].__name__}`. {text_of(value)}"
+    elif is_typeddict(value):
+        yield from of_options(value, links)
     else:
         yield from of_class(value, links)
 
@@ -92,7 +117,7 @@ def beam_entries() -> dict[str, list[str]]:
         kind = next(node for node in body if isinstance(node, ast.ClassDef) and node.name == name)
         parts = found[name] = [f"## {name}", fenced(ast.get_docstring(kind) or "")]
         for method in [node for node in kind.body if isinstance(node, ast.FunctionDef)]:
-            arguments = re.sub(r"(: [^,=]+)=", r"\1 = ", f"({ast.unparse(method.args)})")
+            arguments = arguments_of(method)
             text = ast.get_docstring(method)
             if method.name == "__init__" and home == "connectors":  # users construct no other class with arguments
                 parts.insert(1, as_code(name, arguments))
@@ -101,52 +126,148 @@ def beam_entries() -> dict[str, list[str]]:
     return found
 
 
+def of_options(kind: type, links: dict[object, str]) -> Iterator[str]:
+    """A TypedDict of keyword arguments: its own keys, and links to the ones that it extends."""
+    if keys := declared_types(kind):
+        yield as_code(kind.__name__, f"({', '.join([name + hint for name, hint in keys.items()])})")
+    yield text_of(kind)
+    definition = class_definitions(kind.__module__)[kind.__name__]
+    bases = [vars(import_module(kind.__module__))[ast.unparse(base)] for base in definition.bases]
+    if extended := [f"[{base.__name__}]({links[base]})" for base in bases if base in links]:
+        yield f"Includes the options of {' and '.join(extended)}."
+    texts = dict(attribute_docstrings(kind))
+    yield bullets({name: keys[name] for name in texts}, texts, described_in="")
+
+
 def of_class(kind: type, links: dict[object, str]) -> Iterator[str]:
     """Its own members, and those of base classes that have no entry of their own."""
-    parent = next((base for base in kind.__mro__[1:] if base in links), object)
-    own = [base for base in kind.__mro__[::-1] if base not in parent.__mro__ and base.__module__.startswith("rainband")]
+    parents = [base for base in kind.__mro__[1:] if base in links]
+    described_bases = {base for parent in parents for base in parent.__mro__}
+    own = [base for base in kind.__mro__[::-1] if base not in described_bases and is_ours(base)]
+    inherited = {name for base in described_bases for name in member_names(base)}
+    internal = {name for base in own if base.__name__ in IMPLEMENTATIONS for name in member_names(base)}
     members = {name: member for base in own for name, member in vars(base).items()}
-    if inspect.isfunction(members.get("__init__")):
+
+    description = [text_of(kind)]
+    if inspect.isfunction(members.get("__init__")) and kind.__name__ not in NOT_CONSTRUCTED:
         yield signature(kind.__name__, members["__init__"]).replace(" -> None", "")
-    yield text_of(kind)
-    yield text_of(members.get("__init__"))
-    if parent is not object:
-        yield f"Inherits the members of [{parent.__name__}]({links[parent]})."
-    hints = {name: hint for base in own for name, hint in inspect.get_annotations(base).items()}
-    attributes = {name: f": {getattr(hint, '__forward_arg__', hint)}" for name, hint in hints.items()}
+        description.append(text_of(members["__init__"]))
+    elif issubclass(kind, tuple):  # a named tuple
+        fields = [ast.unparse(node) for node in class_body(kind) if isinstance(node, ast.AnnAssign)]
+        yield as_code(kind.__name__, f"({', '.join(fields)})")
+    yield from description
+
+    texts = {name: text for base in own for name, text in attribute_docstrings(base)}
+    attributes = dict.fromkeys(texts, "") | {name: hint for base in own for name, hint in declared_types(base).items()}
+    overrides = []
     for name, member in members.items():
-        if isinstance(member, (str, int, float, tuple, type(None))):
+        if is_public(name) and isinstance(member, str | int | float | tuple | None):
             attributes[name] = f"{attributes.get(name, '')} = {member!r}"
-    texts = {name: f": {text}" for base in own for name, text in attribute_docstrings(base)}
-    public = [name for name in attributes if not name.startswith("_")]
-    yield "\n".join(f"- `{name}{attributes[name]}`{texts.get(name, '')}" for name in public)
-    for name in (name for name in members if not name.startswith("_") and name not in EARLIER_NAMES):
+            if name in inherited and name not in texts:
+                overrides.append(f"`{name} = {member!r}`")
+    yield inheritance(kind, parents, links, overrides)
+    left_out = internal | (inherited - texts.keys())
+    yield bullets({name: attributes[name] for name in attributes if name not in left_out}, texts, " ".join(description))
+
+    for name in filter(is_public, members):
         member = getattr(kind, name, None)
+        if name in internal or (name in inherited and not getattr(member, "__doc__", None)):
+            continue
         if isinstance(member, property):
-            yield f"`{kind.__name__}.{name}` {text_of(member)}".rstrip()
+            yield from (as_code(f"{kind.__name__}.{name}", ""), text_of(member))
         elif inspect.isfunction(member) or inspect.ismethod(member):
-            yield from (signature(f"{kind.__name__}.{name}", member), text_of(member))
+            yield from (signature(f"{kind.__name__}.{name}", member), fenced(inspect.getdoc(member) or ""))
+    for callback in [node for base in own for node in optional_members(base)]:
+        if isinstance(callback, ast.FunctionDef) and is_public(callback.name):
+            arguments = f"{arguments_of(callback)} -> {ast.unparse(callback.returns or ast.Constant(None))}"
+            yield from (as_code(f"{kind.__name__}.{callback.name}", arguments), ast.get_docstring(callback) or "")
+
+
+def is_ours(kind: type) -> bool:
+    return kind.__module__.startswith("rainband")
+
+
+def member_names(kind: type) -> set[str]:
+    """The names that the class itself defines or declares."""
+    if not is_ours(kind):
+        return set(vars(kind))
+    callbacks = [node.name for node in optional_members(kind) if isinstance(node, ast.FunctionDef)]
+    return {*vars(kind), *declared_types(kind), *callbacks}
+
+
+def is_public(name: str) -> bool:
+    return not name.startswith("_") and name not in EARLIER_NAMES
+
+
+def inheritance(kind: type, parents: Sequence[type], links: dict[object, str], overrides: Sequence[str]) -> str:
+    """The sentence that names the base classes, and the defaults that `kind` changes."""
+    bases = kind.__bases__ if issubclass(kind, Exception) else parents[:1]
+    names = [f"[{base.__name__}]({links[base]})" if base in links else f"`{base.__name__}`" for base in bases]
+    if not names:
+        return ""
+    sentence = f"Subclass of {' and '.join(names)}"
+    return f"{sentence}, with {', '.join(overrides)}." if overrides else f"{sentence}."
+
+
+def bullets(attributes: dict[str, str], texts: dict[str, str], described_in: str) -> str:
+    """A list of the public attributes. `attributes` holds what follows each name: its type and its default.
+
+    An attribute without a text of its own is left out if the class's description, `described_in`, covers it.
+    """
+    lines = []
+    for name in filter(is_public, attributes):
+        if name in texts:
+            lines.append(f"- `{name}{attributes[name]}`: {texts[name]}")
+        elif not any(re.search(rf"\b{name}\b", code) for code in re.findall(r"`([^`]+)`", described_in)):
+            lines.append(f"- `{name}{attributes[name]}`")
+    return "\n".join(lines)
+
+
+def declared_types(kind: type) -> dict[str, str]:
+    """The annotated attributes in the class's source, each with its type as ": int"."""
+    return {
+        node.target.id: f": {ast.unparse(node.annotation)}"
+        for node in [*class_body(kind), *optional_members(kind)]
+        if isinstance(node, ast.AnnAssign) and isinstance(node.target, ast.Name)
+    }
 
 
 def attribute_docstrings(kind: type) -> Iterator[tuple[str, str]]:
-    """The strings that follow annotated attributes in the class's source, since Python does not keep them."""
-    body = class_bodies(kind.__module__).get(kind.__name__, [])
-    for pair in pairwise(body):
-        match pair:
-            case ast.AnnAssign(target=ast.Name(id=name)), ast.Expr(value=ast.Constant(value=str(text))):
-                yield name, " ".join(text.split())
+    """The strings that follow attributes in the class's body or in its `__init__`. Python does not keep them."""
+    body = class_body(kind)
+    constructors = [node.body for node in body if isinstance(node, ast.FunctionDef) and node.name == "__init__"]
+    for block in [body, optional_members(kind), *constructors]:
+        for statement, following in pairwise(block):
+            match statement, following:
+                case ast.AnnAssign(target=target) | ast.Assign(targets=[target]), ast.Expr(ast.Constant(str(text))):
+                    yield ast.unparse(target).removeprefix("self."), " ".join(text.split())
+
+
+def optional_members(kind: type) -> list[ast.stmt]:
+    """What the class declares under `if TYPE_CHECKING`: callbacks that exist only if a subclass defines them."""
+    blocks = [node for node in class_body(kind) if isinstance(node, ast.If)]
+    return [node for block in blocks if ast.unparse(block.test) == "TYPE_CHECKING" for node in block.body]
+
+
+def class_body(kind: type) -> list[ast.stmt]:
+    definition = class_definitions(kind.__module__).get(kind.__name__)
+    return definition.body if definition else []
 
 
 @cache
-def class_bodies(module: str) -> dict[str, list[ast.stmt]]:
+def class_definitions(module: str) -> dict[str, ast.ClassDef]:
     tree = ast.parse(inspect.getsource(import_module(module)))
-    return {node.name: node.body for node in tree.body if isinstance(node, ast.ClassDef)}
+    return {node.name: node for node in tree.body if isinstance(node, ast.ClassDef)}
 
 
 def signature(name: str, function: Callable[..., object]) -> str:
-    text = re.sub(r"(: |-> )'(.*?)'", r"\1\2", str(inspect.signature(function)))  # annotations are strings
+    text = re.sub(r"(: |-> )(['\"])(.*?)\2", r"\1\3", str(inspect.signature(function)))  # annotations are strings
     text = re.sub(r"<(?:[^<>]|<\w+>)* at 0x\w+>", "...", text)
     return as_code(name, text)
+
+
+def arguments_of(function: ast.FunctionDef) -> str:
+    return re.sub(r"(: [^,=]+)=", r"\1 = ", f"({ast.unparse(function.args)})")
 
 
 def as_code(name: str, arguments: str) -> str:
