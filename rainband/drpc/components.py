@@ -18,7 +18,7 @@ REQUEST_ID = re.compile(r"\d+-[0-9a-f]{16}-\d+")
 
 
 class BatchBolt:
-    """A step that sees all the tuples of a request before it finishes. Each task makes a deep copy per request.
+    """A DRPC step that processes all of a request's tuples as one batch. Each task makes a deep copy per request.
 
     `id` is the request id, which must be the first value of every tuple that you emit. `outputs` and `blocking` work
     like the attributes of a Bolt.

@@ -24,7 +24,7 @@ class Format:
 
 @dataclass(frozen=True, kw_only=True)
 class Json(Format):
-    """One JSON object per row. A file contains either one object per line or an array of objects.
+    """The JSON format, with one object per row. A file contains either one object per line or an array of objects.
 
     `times` is "iso" for RFC 3339, or "ms" for milliseconds since 1970. `registry` is the URL of a schema registry, and
     `schema` is the JSON Schema that a sink registers there. `secret` and `tls` work as for `Avro`.
@@ -44,7 +44,7 @@ class Json(Format):
 
 @dataclass(frozen=True, kw_only=True)
 class Csv(Format):
-    """Text whose columns are separated by `delimiter`. When reading, options left as None are detected from the file.
+    """The CSV format, with columns separated by `delimiter`. When reading, options left as None are auto-detected.
 
     `decimal` is "." or ",". `day_first` disambiguates dates such as 03/04/2026, and `time_format` is a strptime format
     for all other dates. With `header=False`, columns are mapped to fields by position. With `escape_formulas`, a sink
@@ -67,7 +67,7 @@ class Csv(Format):
 
 @dataclass(frozen=True)
 class Lines(Format):
-    """Text in a single field: one line of a file, without its line break, or a whole message.
+    """The plain text format, with a single field: one line of a file, without its line break, or a whole message.
 
     >>> with open("app.log", "w") as file:
     ...     print("started", file=file)
@@ -83,14 +83,14 @@ class Lines(Format):
 
 @dataclass(frozen=True)
 class Raw(Format):
-    """Bytes in a single field: a whole file or a whole message."""
+    """The binary format, with a single field of bytes: a whole file or a whole message."""
 
     suffix = ".bin"
 
 
 @dataclass(frozen=True, kw_only=True)
 class Parquet(Format):
-    """Parquet files. `compression` is the codec that a sink uses."""
+    """The Apache Parquet file format. `compression` is the codec that a sink uses."""
 
     suffix = ".parquet"
     compression: str = "zstd"
@@ -98,7 +98,7 @@ class Parquet(Format):
 
 @dataclass(frozen=True)
 class Avro(Format):
-    """Avro records. Files embed their schema. For messages, pass `schema` or the URL of a schema `registry`.
+    """The Apache Avro format. Files embed their schema. For messages, pass `schema` or the URL of a schema `registry`.
 
     `secret` names a secret that contains the registry's USER:PASSWORD, or its whole URL. `tls` specifies the
     certificate files for an `https://` registry: "ca", "cert" and "key".
@@ -117,9 +117,9 @@ class Avro(Format):
 
 @dataclass(frozen=True)
 class Protobuf(Format):
-    """Protocol Buffers messages of the generated class `message`. `registry` is the URL of a schema registry.
+    """The Protocol Buffers format, for messages of the generated class `message`.
 
-    `secret` and `tls` work as for `Avro`.
+    `registry` is the URL of a schema registry. `secret` and `tls` work as for `Avro`.
     """
 
     message: Any = None

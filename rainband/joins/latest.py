@@ -109,7 +109,7 @@ class LatestOperator(Operator):
 
 
 class LatestBolt(StatefulBolt, operator=LatestOperator):
-    """Keeps the newest value of a side input in `self.latest`. Subscribe to `side` with all_grouping.
+    """A bolt that keeps the newest value of a side input in `self.latest`. Subscribe to `side` with all_grouping.
 
     `execute` receives the tuples of the other inputs. These wait until the first tuple of `side` has been loaded or, if
     `side` comes from files, until all files that existed at startup have been read. If `load` raises later, the

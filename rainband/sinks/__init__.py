@@ -1,4 +1,4 @@
-"""Sinks write a topology's results, exactly once where the destination allows it. They use only the public API.
+"""Sinks write a topology's results, exactly once where the destination allows it.
 
 Sinks for databases write the number of a batch in the same transaction as its rows, which takes one number per task,
 however long it runs. A keyed `SqlSink` keeps replaced rows only as its task has packed them for the checkpoint, and

@@ -51,11 +51,12 @@ EXAMPLES: dict[str, type[Any]] = {"orders": Order, "clicks": Click, "readings": 
 
 
 class GeneratedSpout(SourceSpout[Model]):
-    """Generates `rate` rows per second, and finishes after `rows` rows if that is set. Rows are processed exactly once.
+    """Generates sample data at `rate` rows per second, and finishes after `rows` rows if that is set.
 
-    The fields come from a built-in `example`: "orders", "clicks" or "readings". Alternatively, define your own with
-    `outputs` or `of`. Values are derived from the field's name and type, the `seed` and the row number. `choices`
-    overrides the values of individual fields with a list, a range, or a string such as "tea, jam" or "1..100".
+    Rows are processed exactly once. The fields come from a built-in `example`: "orders", "clicks" or "readings".
+    Alternatively, define your own with `outputs` or `of`. Values are derived from the field's name and type, the `seed`
+    and the row number. `choices` overrides the values of individual fields with a list, a range, or a string such as
+    "tea, jam" or "1..100".
 
     Unless you set `event_time`, the first datetime field is the event time, which starts now or at `start`. The rate
     defaults to 10. If you set `rows` but no rate, all rows are emitted immediately, and event time starts on

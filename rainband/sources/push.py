@@ -71,10 +71,7 @@ class PushSource(SourceSpout[Model]):
         self.buffer.wake_job(at_once=True)
 
     def close(self) -> None:
-        """When your program calls this, it is the same as `end`.
-
-        The runtime calls it on a task's copy when the task ends.
-        """
+        """End the input, like `end`. The runtime also calls this on a task's copy, to release it when the task ends."""
         super().close() if vars(self).get("is_open") else self.end()
 
     def open(self, context: TopologyContext) -> None:

@@ -21,7 +21,7 @@ class Edit:
 
 
 class ListEditor(CallPart):
-    """Edits per-key lists whose items are never modified in place.
+    """An operator's fast editor for per-key lists whose items are never modified in place. See `Scope.list_editor`.
 
     Edits are applied in order after the call returns.
     """

@@ -80,11 +80,9 @@ class Operator:
         self.receive_batch([tup])
 
     def receive_batch(self, tups: list[Tuple]) -> None:
-        """Define this to process many tuples, with any keys and times, in one call.
+        """Optional replacement for `receive` that processes many tuples, with any keys and times, in one call.
 
-        `scope.select` switches between them.
-
-        If it raises, each tuple is passed to `receive` individually.
+        `scope.select` switches between them. If it raises, each tuple is passed to `receive` individually.
         """
         raise NotImplementedError(f"{type(self).__name__} must define receive or receive_batch")
 

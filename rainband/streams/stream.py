@@ -215,8 +215,9 @@ class Stream(Generic[T]):
     ) -> Stream[Joined[Any, T, Any]]:
         """Pair each element with the row that `table` has for its key, or with None. `on` is a field or a function.
 
-        `table` is a SqlTable, a RedisTable, or a function that maps a list of keys to a dict of their rows. Results are
-        cached for `cache_s`, for up to `cache_rows` keys per task. While the table is unavailable, elements wait.
+        `table` is a table from `rainband.tables`, such as a SqlTable, or a function that maps a list of keys to a dict
+        of their rows. Results are cached for `cache_s`, for up to `cache_rows` keys per task. While the table is
+        unavailable, elements wait.
 
         Each call looks up at most `size` keys, and is split in half if it fails or times out. Misses are cached for
         `cache_miss_s`. `rate`, `cost` and `keep_answers` work as for other steps, except that `cost` receives the list

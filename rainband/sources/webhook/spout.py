@@ -23,7 +23,7 @@ PATIENCE_S = 1.0  # many senders give up after a few seconds, and send the same 
 
 
 class WebhookSpout(MessageSpout[Model]):
-    """Listens on `host` and `port` for POSTs to `path`, and responds with 200 once their rows are safe.
+    """Listens on `host` and `port` for HTTP POSTs to `path`, and responds with 200 once their rows are safe.
 
     A body is a JSON object, a JSON array or JSON lines, unless you set `format`, and is limited to `max_bytes`. While
     `in_flight` requests are pending, or the topology is not accepting rows, it responds with 429. `secret` names a
