@@ -34,7 +34,7 @@ outside() {
     ) &
     holder=$!
     trap 'kill -KILL $holder' INT TERM
-    wait $holder
+    wait $holder 2>/dev/null
 }
 
 remove_groups() {

@@ -16,7 +16,7 @@ class Ticks(Spout):
     def next_tuple(self):
         if time.monotonic() >= self.due:
             self.due = time.monotonic() + 1
-            self.emit([self.due])
+            self.emit([self.due], message_id=None)
 
 
 class Greet(Bolt):

@@ -65,7 +65,7 @@ class Release(Job):
         return self.kubectl("logs", f"job/rainband-submit-{job}")
 
     def summary(self, name="counting"):
-        topologies = [json.loads(line) for line in self.rainband("list", "--json").splitlines()]
+        topologies = json.loads(self.rainband("list", "--json"))["topologies"]
         return next(topology for topology in topologies if topology["name"] == name)
 
     def pod_ids(self):
