@@ -461,15 +461,14 @@ class MySqlChangesContract:
             assert "has added the column cents" in reported(source)
 
     def test_rows_that_were_rolled_back_do_not_stay(self, server):
-        """With a change to MyISAM, the server logs them all the same."""
+        """After something that it cannot undo, the server may log them all the same."""
+        steps = ["BEGIN", "UPDATE notes SET text = 'new'", "SAVEPOINT s", "DELETE FROM notes"]
+        lasting = "CREATE TEMPORARY TABLE t (n INT)" if isinstance(server, MySql) else "INSERT INTO plain VALUES (1)"
         with self.following(server, "CREATE TABLE plain (n INT) ENGINE=MyISAM") as source:
-            steps = ["BEGIN", "INSERT INTO notes VALUES (2, 'b')", "SAVEPOINT s", "DELETE FROM notes"]
             server.run(*steps, "ROLLBACK TO s", "COMMIT")
-            assert catch_up(source) == [(2, "b", "insert")]
-            server.run("BEGIN", "INSERT INTO notes VALUES (3, 'c')", *steps[2:], "INSERT INTO plain VALUES (1)",
-                       "ROLLBACK TO s", "COMMIT")  # fmt: skip
-            rows = catch_up(source)
-        assert rows[rows.index(TRUNCATE) + 1 :] == [(1, "old", "snapshot"), (2, "b", "snapshot"), (3, "c", "snapshot")]
+            assert catch_up(source) == [(1, "new", "update")]
+            server.run("UPDATE notes SET text = 'old'", *steps, lasting, "ROLLBACK TO s", "COMMIT")
+            assert catch_up(source)[-1] in [(1, "new", "update"), (1, "new", "snapshot")]
 
     def test_a_statement_in_another_character_set(self, server):
         server.run("RENAME TABLE notes TO `café`")

@@ -69,10 +69,10 @@ class ChangeReader(Reader):
         self.catalog = Catalog(self.connection, self.source, ignores_case=server.ignores_case)
         self.catalog.check_columns()
         stored = {known.name: known for known in position.tables} if position else {}
-        self.copied = {
-            name: stored.get(name) or _known(self.catalog.existing(name), () if self.source.snapshot else None)
-            for name in self.source.tables
-        }
+        self.copied: dict[str, KnownTable] = {}
+        for name in self.source.tables:
+            known = stored.get(name) or _known(self.catalog.existing(name), ())
+            self.copied[name] = known if self.source.snapshot else known._replace(last=None)
         uncopied = filter(None, map(self.catalog.tables.get, self._uncopied()))
         self.uncopied_rows = sum([estimate_rows(self.connection, table) for table in uncopied])
         self.first_end = server.end_of_log()
@@ -273,7 +273,7 @@ class ChangeReader(Reader):
     def _report_alterations(self, table: Table, old: KnownTable, effect: Effect) -> None:
         """ALTER TABLE logs no rows, even if it changes all of them."""
         old_types = {column: ColumnType(text, collation) for column, text, collation in old.columns}
-        added = list(effect.added)
+        added = [column for column in table.columns if column.lower() in map(str.lower, effect.added)]
         dropped = list(effect.dropped)
         notices = []
         if effect.kind is Kind.MIGRATED:

@@ -262,6 +262,8 @@ def _json_container(data: bytes, at: int, *, is_object: bool, is_large: bool) ->
     for entry in range(entries, entries + count * (size + 1), size + 1):
         is_inline = data[entry] in (4, 5, 6) or (is_large and data[entry] in (7, 8))
         start = entry + 1 if is_inline else at + struct.unpack_from(form, data, entry + 1)[0]
+        if start <= entry:
+            raise ValueError("a JSON value contains itself")
         values.append(_json(data[entry], data, start))
     if not is_object:
         return values
