@@ -38,7 +38,7 @@ class BinlogServer(ServerProcess):
         self.options = ["--bind-address=127.0.0.1", f"--port={self.port}", f"--socket={self.directory}/socket"]
         self.options += ["--skip-name-resolve", f"--init-file={self.directory}/setup", "--max-allowed-packet=64M"]
         self.options += ["--log-bin=binlog", "--binlog-row-metadata=FULL", f"--server-id={server_id}"]
-        self.options += ["--innodb-flush-log-at-trx-commit=2", "--sync-binlog=0"]
+        self.options += ["--innodb-flush-log-at-trx-commit=2", "--sync-binlog=0", "--character-set-server=utf8mb4"]
         self.options += [f"--ssl-cert={self.cert}", f"--ssl-key={key}"]
 
     def start(self) -> None:
@@ -79,7 +79,7 @@ class BinlogMariaDb(BinlogServer):
         self.common.append("--innodb-log-file-size=16M")
         subprocess.run(["mariadb-install-db", *self.common, "--skip-test-db"], check=True, capture_output=True)
         self.argv = [mariadbd, *self.common, *self.options, "--binlog-format=ROW", "--log-slave-updates"]
-        self.argv += ["--character-set-server=utf8mb4", "--loose-feedback=OFF", "--loose-debug-no-sync"]
+        self.argv += ["--loose-feedback=OFF", "--loose-debug-no-sync"]
 
 
 class MySql(BinlogServer):

@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 from uuid import UUID
 
 Load = Callable[[bytes], Any]
+from_bytes = int.from_bytes  # looking it up for each cell takes as long as calling it
 
 # The type codes of the binlog.
 TINY, SHORT, LONG, FLOAT, DOUBLE, LONGLONG, INT24, DATE, YEAR, VARCHAR, BIT = 1, 2, 3, 4, 5, 8, 9, 10, 13, 15, 16
@@ -67,7 +68,7 @@ def selected_loader(kind: str, charset: str) -> Load:
         "float": lambda cell: _shortest_float(float(cell)),
         "double": float,
         "decimal": lambda cell: Decimal(cell.decode()),
-        "bit": int.from_bytes,
+        "bit": from_bytes,
         "set": lambda cell: text(cell).split(b"," if charset == "binary" else ",") if cell else [],
         "json": json.loads,
         "date": partial(_parse_date, date),
@@ -89,7 +90,8 @@ def logged_loader(column: Column) -> tuple[int, Load]:
     """
     code, meta = column.code, column.meta
     if code in INTEGER_BYTES:
-        return INTEGER_BYTES[code], partial(int.from_bytes, byteorder="little", signed=not column.is_unsigned)
+        is_signed = not column.is_unsigned
+        return INTEGER_BYTES[code], lambda cell: from_bytes(cell, "little", signed=is_signed)
     if code == FLOAT:
         return 4, lambda cell: _shortest_float(struct.unpack("<f", cell)[0])
     if code == DOUBLE:
@@ -104,7 +106,7 @@ def logged_loader(column: Column) -> tuple[int, Load]:
         size, load = {TIMESTAMP: (4, _timestamp), DATETIME: (5, _datetime), TIME: (3, _time)}[code]
         return size + (meta[0] + 1) // 2, load
     if code == BIT:
-        return meta[1] + (meta[0] > 0), int.from_bytes
+        return meta[1] + (meta[0] > 0), from_bytes
     if code == JSON:
         return -meta[0], lambda cell: _json(cell[0], cell, 1) if cell else None
     if code in (GEOMETRY, VECTOR):
@@ -122,10 +124,10 @@ def _string_loader(column: Column) -> tuple[int, Load]:
         return -2 if meta[1] else -1, load
     if code == ENUM:
         labels = [b"", *column.labels]
-        return meta[1], lambda cell: text(labels[int.from_bytes(cell, "little")])
+        return meta[1], lambda cell: text(labels[from_bytes(cell, "little")])
     if code == SET:
         bits = [(1 << index, label) for index, label in enumerate(column.labels)]
-        return meta[1], lambda cell: [text(label) for bit, label in bits if int.from_bytes(cell, "little") & bit]
+        return meta[1], lambda cell: [text(label) for bit, label in bits if from_bytes(cell, "little") & bit]
     if code != CHAR:
         raise ValueError(f"a column has the unknown type {code}, which may be a time format from before MySQL 5.6")
     length = meta[1] | ((meta[0] & 0x30) ^ 0x30) << 4
@@ -172,16 +174,17 @@ def _decimal_loader(precision: int, scale: int) -> tuple[int, Load]:
         shift -= 8 * DIGIT_BYTES[count]
         groups.append((shift, (1 << 8 * DIGIT_BYTES[count]) - 1, 10**count))
     sign_bit = 1 << 8 * size - 1
+    exponent = f"E-{scale}"
 
     def load(cell: bytes) -> Decimal:
-        bits = int.from_bytes(cell) ^ sign_bit
+        bits = from_bytes(cell) ^ sign_bit
         is_negative = bits & sign_bit
         if is_negative:
             bits = ~bits
         number = 0
         for shift, mask, factor in groups:
             number = number * factor + (bits >> shift & mask)
-        return Decimal(f"{-number if is_negative else number}E-{scale}")
+        return Decimal(str(-number if is_negative else number) + exponent)
 
     return size, load
 
@@ -203,7 +206,7 @@ def _parse_time(cell: bytes) -> timedelta:
 
 
 def _date(cell: bytes) -> date | None:
-    bits = int.from_bytes(cell, "little")
+    bits = from_bytes(cell, "little")
     try:
         return date(bits >> 9, bits >> 5 & 15, bits & 31)
     except ValueError:
@@ -211,17 +214,17 @@ def _date(cell: bytes) -> date | None:
 
 
 def _microseconds(fraction: bytes) -> int:
-    return int.from_bytes(fraction) * (0, 10_000, 100, 1)[len(fraction)]
+    return from_bytes(fraction) * (0, 10_000, 100, 1)[len(fraction)]
 
 
 def _timestamp(cell: bytes) -> datetime | None:
-    return EPOCH + timedelta(0, int.from_bytes(cell[:4]), _microseconds(cell[4:])) if any(cell) else None
+    return EPOCH + timedelta(0, from_bytes(cell[:4]), _microseconds(cell[4:])) if any(cell) else None
 
 
 def _datetime(cell: bytes) -> datetime | None:
-    bits = int.from_bytes(cell[:5]) - (1 << 39)
-    year, month = divmod(bits >> 22, 13)
-    fraction = _microseconds(cell[5:])
+    bits = from_bytes(cell[2:5])
+    year, month = divmod(from_bytes(cell[:3]) >> 6 & 0x1FFFF, 13)
+    fraction = _microseconds(cell[5:]) if len(cell) > 5 else 0
     try:
         return datetime(year, month, bits >> 17 & 31, bits >> 12 & 31, bits >> 6 & 63, bits & 63, fraction)
     except ValueError:
@@ -230,9 +233,9 @@ def _datetime(cell: bytes) -> datetime | None:
 
 def _time(cell: bytes) -> timedelta:
     """The seconds and their fraction form one signed number."""
-    signed = int.from_bytes(cell) - (1 << 8 * len(cell) - 1)
+    signed = from_bytes(cell) - (1 << 8 * len(cell) - 1)
     magnitude = abs(signed).to_bytes(len(cell))
-    bits = int.from_bytes(magnitude[:3])
+    bits = from_bytes(magnitude[:3])
     span = timedelta(0, 3600 * (bits >> 12) + 60 * (bits >> 6 & 63) + (bits & 63), _microseconds(magnitude[3:]))
     return -span if signed < 0 else span
 
@@ -290,7 +293,7 @@ def _json_opaque(code: int, body: bytes) -> Any:
     if code not in (7, DATE, 11, 12):  # these are the older codes of TIMESTAMP, TIME and DATETIME
         text = b64encode(body).decode()
         return f"base64:type{code}:" + "\n".join([text[at : at + 76] for at in range(0, len(text), 76)])
-    signed = int.from_bytes(body, "little", signed=True)
+    signed = from_bytes(body, "little", signed=True)
     bits, fraction = divmod(abs(signed), 1 << 24)
     minutes = f":{bits >> 6 & 63:02}:{bits & 63:02}.{fraction:06}"
     if code == 11:
