@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from rainband.error_kinds import BUG, DISK_FULL, SERVICE, TABLE_HAD_ROWS, names_service_error
+from rainband.error_kinds import BUG, DISK_FULL, SERVICE, STATE_MISMATCH, TABLE_HAD_ROWS, names_service_error
 from rainband.records.heartbeats import ErrorRecord, EventClock, WorkerHeartbeat
+from rainband.records.requests import Failure
 from rainband.records.states import StatesFound
 from rainband.records.statistics import RebalanceOutcome, Statistics
 
@@ -33,6 +34,11 @@ def rebalance_outcome_of(statistics: Statistics) -> RebalanceOutcome:
     return (
         RebalanceOutcome.CUT_SHORT if statistics.scaling.endswith("no spout replays are lost") else RebalanceOutcome.OK
     )
+
+
+def reason_of(failure: Failure) -> str:
+    """Its `reason`, which daemons before 0.7.0 do not report."""
+    return failure.reason or (STATE_MISMATCH if "--drop-state" in failure.fix else "")
 
 
 def has_full_disk(beat: WorkerHeartbeat) -> bool:

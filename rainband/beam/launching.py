@@ -29,6 +29,7 @@ from rainband.checkpoints.parts import part_records
 from rainband.config.options import COMPONENT, TOPOLOGY
 from rainband.config.settings import select_scopes
 from rainband.config.sources import read_settings
+from rainband.error_kinds import STATE_MISMATCH, with_reason
 from rainband.messaging.keys import cluster_keys
 from rainband.packaging.bundle import import_root
 from rainband.packaging.requirements import as_uploaded, read_requirements
@@ -116,7 +117,7 @@ def submit(client: Client, topology: Topology, update: Update | None) -> Running
             fix = f"Add --update to replace it, choose another --job_name, or stop it: rainband kill {topology.name}"
             raise TopologyExists(f"the job {topology.name} already exists", fix) from None
         except Refused as refusal:
-            if "--drop-state" not in refusal.fix:
+            if refusal.subcode != STATE_MISMATCH:
                 raise
             fix = 'Undo that, or use --transform_name_mapping: {"Old": "New"} renames a step, {"Old": ""} drops it'
-            raise Refused(refusal.message, fix) from None
+            raise with_reason(Refused(refusal.message, fix), STATE_MISMATCH) from None

@@ -12,8 +12,8 @@ import re
 from collections.abc import Iterator
 
 from rainband.checkpoints.files import SavedRows
+from rainband.checkpoints.losses import state_mismatch
 from rainband.checkpoints.mapping import NOWHERE, StateMapping
-from rainband.errors import StoreError
 from rainband.state.keys import key_of_row
 from rainband.topology.plan import ComponentPlan
 
@@ -57,7 +57,7 @@ class ConvertedKeys:
                 continue
             keys = [key_of_row(row[0], old) for row in live]
             for text, field in converted_texts(keys, self._in_key(bolt, spout)):
-                raise StoreError(
+                raise state_mismatch(
                     f"'{old.id}' has the key {text!r:.60} as text, but '{spout}' now converts the field '{field}' to "
                     f"{fields[field]}, so its state would not be found",
                     f"To keep the state, declare {field}: str in the model. To start without it, use --drop-state "
@@ -65,7 +65,7 @@ class ConvertedKeys:
                 )
             if bolt.layout.get("aggregate") in EXTREMES:
                 for text, field in converted_texts([row[1] for row in live], fields):
-                    raise StoreError(
+                    raise state_mismatch(
                         f"'{old.id}' has compared text such as {text!r:.60}, but '{spout}' now converts fields such as "
                         f"'{field}' to {fields[field]}",
                         f"To start without that state, use --drop-state {old.id}. If it still compares text, use "

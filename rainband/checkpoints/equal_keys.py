@@ -16,9 +16,9 @@ from functools import cache, lru_cache, partial
 from typing import Any
 
 from rainband.checkpoints.files import SalvagedRows, SavedRows
+from rainband.checkpoints.losses import state_mismatch
 from rainband.checkpoints.mapping import NOWHERE, StateMapping
 from rainband.checkpoints.parts import stored_records
-from rainband.errors import StoreError
 from rainband.records.checkpoints import Checkpoint
 from rainband.state import pickles
 from rainband.state.fingerprints import is_fixed_module
@@ -101,7 +101,7 @@ def check_keys(
                 keys.add(name, loaded, stored)
     for (place, _, _), which in keys.found.items():
         what = f"{which} in '{place}' are equal in the new code, so one value would replace another"
-        raise StoreError(what, f"Change the class so that they differ, or use --drop-state {place}")
+        raise state_mismatch(what, f"Change the class so that they differ, or use --drop-state {place}")
 
 
 class EqualKeys:

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
 from rainband.checkpoints.files import SINK, SPOUT, SalvagedRows, SavedRows
+from rainband.error_kinds import STATE_MISMATCH, with_reason
 from rainband.errors import StoreError
 from rainband.state.keys import TIMER_PARTS
 from rainband.state.pickles import ClassChanged
@@ -32,6 +33,11 @@ class Loss(NamedTuple):
     @property
     def fix(self) -> str:
         return f"Change the code so that it can load the stored values, or use --drop-state {self.place}"
+
+
+def state_mismatch(problem: str, fix: str) -> StoreError:
+    """The error for stored state that does not fit the new code."""
+    return with_reason(StoreError(problem, fix), STATE_MISMATCH)
 
 
 class Losses:
@@ -61,7 +67,7 @@ class Losses:
                     self.found.pop((task, table, row[0]), None)
             elif table in (SPOUT, SINK):
                 loss = Loss(task, place, "", error)
-                raise StoreError(str(loss), loss.fix)
+                raise state_mismatch(str(loss), loss.fix)
             elif is_keyed and error_in(row[0]) is None:
                 self.found[task, table, row[0]] = Loss(task, place, f"{row[0]!r:.80}", error)
                 kept.append(rest_of(row, component.state_kinds.get(table, ""), error_in))
@@ -80,7 +86,7 @@ class Losses:
     def check(self, fix_suffix: str = "") -> None:
         """Raises StoreError if too many values are missing."""
         if len(self.found) > LOST_MAX:
-            raise StoreError(self.describe(), next(iter(self.found.values())).fix + fix_suffix)
+            raise state_mismatch(self.describe(), next(iter(self.found.values())).fix + fix_suffix)
 
 
 def rest_of(row: Any, kind: str, error_in: Callable[[object], Exception | None]) -> tuple[object, ...]:

@@ -13,6 +13,7 @@ from functools import cached_property
 
 from rainband.checkpoints.identity import difference, is_other_key, reads_the_same, same_spout
 from rainband.checkpoints.new_columns import GROWTH, NewColumns
+from rainband.error_kinds import STATE_MISMATCH, with_reason
 from rainband.errors import Refused, did_you_mean
 from rainband.groupings.specs import FIELDS, GLOBAL
 from rainband.messaging.positions import is_by_partition
@@ -88,8 +89,9 @@ class StateMapping:
         cannot = "cannot continue from this savepoint" if self.old.has_state else "cannot be replaced"
         advice = {component.layout.get(ADVICE) for component in self.new.components.values()}
         # Other problems may only follow from one for which a component has its own advice.
-        for _, problem, fix in sorted(self.problems(), key=lambda found: found[2] not in advice):
-            raise Refused(f"{self.new.name} {cannot}: {problem}", fix)
+        for name, problem, fix in sorted(self.problems(), key=lambda found: found[2] not in advice):
+            refusal = Refused(f"{self.new.name} {cannot}: {problem}", fix)
+            raise with_reason(refusal, STATE_MISMATCH if name else "")
 
     def problems(self) -> Iterator[tuple[str, str, str]]:
         """The problems, each with its old component before it and its fix after it."""

@@ -7,13 +7,14 @@ from collections.abc import Callable, Iterator
 
 from msgspec.structs import replace
 
-from rainband.checkpoints.mapping import StateMapping, keeps_nothing, savepoint_of_positions
+from rainband.checkpoints.mapping import OPTIONAL, StateMapping, keeps_nothing, savepoint_of_positions
 from rainband.checkpoints.new_columns import QUERY
 from rainband.checkpoints.source_changes import describe_start
 from rainband.client.blobs import Control
 from rainband.client.deploys import rollback_target
 from rainband.client.running import Running
 from rainband.client.savepoints import Adjustments
+from rainband.error_kinds import STATE_MISMATCH
 from rainband.errors import Refused, TopologyNotFound
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.deploys import Outcome
@@ -55,23 +56,36 @@ def outcomes(savepoint: Checkpoint | None, plan: Plan, adjustments: Adjustments)
     """One for each new component, for what is dropped, and for each refusal. Raises Refused for wrong names."""
     components = [one for _, one in sorted(plan.components.items()) if one.kind != "system"]
     if savepoint is None:
-        return [without_predecessor(one) for one in components]
+        return [with_step(without_predecessor(one), plan) for one in components]
     mapping = StateMapping(adjustments.apply(savepoint), plan)
     refused = [
         Outcome(name, "refused", why, fix, refusal_reason(name, mapping)) for name, why, fix in mapping.problems()
     ]
     found = [outcome_of(one, mapping) for one in components] + list(dropped(mapping))
-    return [one for one in found if all(one.component != other.component for other in refused)] + refused
+    found = [one for one in found if all(one.component != other.component for other in refused)] + refused
+    return [with_step(outcome, plan if outcome.component in plan.components else mapping.old) for outcome in found]
+
+
+def with_step(outcome: Outcome, plan: Plan) -> Outcome:
+    """Add the SQL step of its component. Of several fused steps, that is the last one."""
+    steps = [step.name for step in plan.steps if outcome.component in step.components]
+    if not steps:
+        return outcome
+    component = plan.components[outcome.component]
+    keeps_state = bool(component.states) and OPTIONAL not in component.layout
+    return replace(outcome, step=steps[-1], keeps_step_state=keeps_state)
 
 
 def refusal_reason(name: str, mapping: StateMapping) -> str:
-    follower = mapping.component(name) if name else ""
+    if not name:
+        return "no_state"
+    follower = mapping.component(name)
     if not follower:
-        return ""
+        return STATE_MISMATCH
     was, now = mapping.old.components[name].layout.get(QUERY), mapping.new.components[follower].layout.get(QUERY)
     if was and now and was != now and not mapping.new_columns.explain(follower, QUERY, was):
         return "changed_expressions"
-    return ""
+    return STATE_MISMATCH
 
 
 def rollback_outcomes(

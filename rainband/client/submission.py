@@ -72,7 +72,7 @@ def dry_run(
         try:
             check_load(uploading, plan.encode(), saved and adjustments.apply(saved), lambda: sleep(POLL_MAX_S))
         except Refused as error:
-            found.append(Outcome("", "refused", error.message, error.fix))
+            found.append(Outcome("", "refused", error.message, error.fix, error.subcode))
     return found
 
 

@@ -80,7 +80,7 @@ def read_sample(table: Table, functions: Sequence[Function], secrets: Secrets, r
         for block, at, error in errors:
             record = block.raw(at) if block.raw else block.records[at]
             shown = record.decode(errors="replace") if isinstance(record, bytes) else record
-            bad.append(RowSetAside(shown, f"{block.origin(at)}: {in_sql(str(error))}"))
+            bad.append(RowSetAside(shown, f"{block.origin(at)}: {in_sql(str(error), error)}"))
     return Sample(combined(parts), tuple(bad), sum(map(len, parts)) + len(bad) >= rows_max)
 
 

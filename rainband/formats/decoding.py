@@ -14,9 +14,10 @@ from typing import Any
 import msgspec
 
 from rainband import EventTime, TopologyContext, UsageError
+from rainband.error_kinds import with_reason
 from rainband.formats.converting import converters_of
 from rainband.formats.csv_rows import CsvDecoder
-from rainband.formats.fields import Decoded, Fields, Row, attempt, plain_name
+from rainband.formats.fields import MISSING_FIELD_FIX, Decoded, Fields, Row, attempt, plain_name
 from rainband.formats.kinds import Csv, Format, Json, Lines, Raw, uses_registry
 from rainband.formats.spelling import Spelling
 from rainband.models import family_of, field_names
@@ -49,10 +50,9 @@ class Decoder:
         skips = event_time.field if event_time is not None and event_time.missing == "skip" else None
         self._needed = next((field.key for field in fields.read if field.name == skips), None)
         if isinstance(format, Lines | Raw) and len(fields.read) != 1:
-            raise UsageError(
-                f"{type(format).__name__}() gives one value for each row, but the fields are {list(fields.names)}",
-                "Name one field, or pass another format=, such as Csv() or Json()",
-            )
+            problem = f"{type(format).__name__}() gives one value for each row, but the fields are {list(fields.names)}"
+            fix = "Name one field, or pass another format=, such as Csv() or Json()"
+            raise with_reason(UsageError(problem, fix), "too_many_fields")
 
     def with_dates_of(self, sample: Sequence[Any]) -> Decoder:
         """Return a decoder that has inferred from a JSON file's first records whether dates are day-first."""
@@ -190,8 +190,8 @@ class Decoder:
             elif each.field.default is not None and (not keys or self.fields.model or any(self._places[1])):
                 row.append(each.field.default())
             else:
-                fix = "Correct the name, or give the field a default with of="
-                raise ValueError(f"it has no field {each.field.key!r}, only {keys!r:.300}. {fix}")
+                error = ValueError(f"it has no field {each.field.key!r}, only {keys!r:.300}. {MISSING_FIELD_FIX}")
+                raise with_reason(error, "missing_field", fix=MISSING_FIELD_FIX)
         return tuple(row)
 
     def _has_time(self, record: Mapping[Any, Any]) -> bool:

@@ -15,6 +15,7 @@ import msgspec
 from msgspec import UNSET
 
 from rainband import UsageError
+from rainband.error_kinds import with_reason
 from rainband.models import (
     DATACLASS,
     PYDANTIC,
@@ -27,6 +28,7 @@ from rainband.models import (
     model_fields,
 )
 
+MISSING_FIELD_FIX = "Correct the name, or give the field a default with of="
 LEFT_OUT_MAX = 20  # names that are reported, because keys may be data
 
 Row = tuple[Any, ...]
@@ -115,8 +117,8 @@ class Fields:
             if len(places) > 1:
                 raise UsageError(f"{what} has several columns {field.key!r}", "Rename all but one")
             if not places and field.default is None:
-                fix = "Correct the name, or give the field a default with of="
-                raise UsageError(f"{what} has no column {field.key!r}, only {list(names)!r:.300}", fix)
+                problem = f"{what} has no column {field.key!r}, only {list(names)!r:.300}"
+                raise with_reason(UsageError(problem, MISSING_FIELD_FIX), "missing_field")
 
     def note_names(self, names: Iterable[str]) -> None:
         """Record the names seen in a record or header, so that `on_left_out` is notified of new ones."""

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime, time
 
 from rainband import EventTime, ValueRefused
+from rainband.error_kinds import with_reason
 
 GROUP_MARK = re.compile(r"(?<=\d)[ '\u2019\u00a0\u202f\u2009](?=\d{3}(?!\d))")
 AMBIGUOUS = re.compile(r"[+-]?[1-9]\d{0,2}[.,]\d{3}")
@@ -84,10 +85,12 @@ class Spelling:
         elif found := WORDY_DATE.fullmatch(text):
             day = _by_formats(re.sub(r"[-.,/ ]+", " ", found[1]), WORDY_FORMATS)
         if found is None or day is None:
-            raise ValueError(
-                f"{written!r:.80} is not a time in a known format. Name it, for example with "
-                'format=Csv(time_format="%d/%m/%y %H:%M"), or with EventTime(field, format=) or unit='
+            fix = (
+                'Name it, for example with format=Csv(time_format="%d/%m/%y %H:%M"), '
+                "or with EventTime(field, format=) or unit="
             )
+            error = ValueError(f"{written!r:.80} is not a time in a known format. {fix}")
+            raise with_reason(error, "unknown_time_format", fix=fix)
         return datetime.combine(day, time_of_day(found.groups()[-1] or "00:00"))
 
     def _day(self, found: re.Match[str]) -> datetime:
@@ -97,10 +100,9 @@ class Spelling:
         day_first = self.day_first
         if day_first is None:
             if found[2] != "." and first != second and max(first, second) <= 12:
-                raise ValueError(
-                    f"{found[0]!r} is ambiguous, because the day or the month may come first. "
-                    "Say which with format=Csv(day_first=True) or Csv(day_first=False), or with EventTime(format=)"
-                )
+                fix = "Say which with format=Csv(day_first=True) or Csv(day_first=False), or with EventTime(format=)"
+                error = ValueError(f"{found[0]!r} is ambiguous, because the day or the month may come first. {fix}")
+                raise with_reason(error, "ambiguous_date", fix=fix)
             day_first = second <= 12
         return datetime(last, second, first) if day_first else datetime(last, first, second)
 

@@ -27,6 +27,7 @@ import zmq
 from rainband.build import VERSION
 from rainband.clock import SystemClock
 from rainband.errors import ClusterUnavailable, NotAllowed, NotLeader, RainbandError, UsageError, WireError
+from rainband.legacy_texts import reason_of
 from rainband.messaging.decoding import decode_message
 from rainband.messaging.handshake import key_problem
 from rainband.messaging.keys import Keys
@@ -432,12 +433,14 @@ def error_of(record: Failure) -> RainbandError:
     error = kind(record.message, f"{record.fix}{here}")
     if isinstance(error, NotLeader):
         error.leader = record.leader
+    error.subcode = reason_of(record)
     return error
 
 
 def failure_of(error: RainbandError) -> Failure:
     """The Failure that reports `error` to the client."""
-    return Failure(error.code, error.message, error.fix, error.leader if isinstance(error, NotLeader) else "")
+    leader = error.leader if isinstance(error, NotLeader) else ""
+    return Failure(error.code, error.message, error.fix, leader, error.subcode)
 
 
 def _errors() -> dict[str, type[RainbandError]]:

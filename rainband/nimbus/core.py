@@ -153,7 +153,7 @@ class NimbusCore:
                 self._transitions.end(saving, now)
             return self._handlers[type(request)](request, now, wall)
         except RainbandError as error:
-            return Failure(error.code, error.message, error.fix)
+            return Failure(error.code, error.message, error.fix, reason=error.subcode)
 
     def tick(self, now: float, read_until: float | None = None) -> list[str]:
         """Do everything that is due. Returns the supervisors that should get a HeartbeatWanted, sorted.

@@ -388,7 +388,7 @@ class NimbusService:
             if not self.leads and isinstance(response, Failure) and response.code == StoreError.code:
                 return self._not_leader()  # the store refused our epoch, so nothing was changed
         except RainbandError as error:
-            return Failure(error.code, error.message, error.fix)
+            return Failure(error.code, error.message, error.fix, reason=error.subcode)
         except Exception as error:  # a bug in one request must not stop Nimbus
             log.exception("%s failed", type(request).__name__)
             return Failure("error", f"Nimbus failed on this request: {error!r}", "See its log")

@@ -68,6 +68,7 @@ class LoadResult(Record, frozen=True):
     fix: str = ""
     is_whole: bool = False
     unloadable: str = ""  # describes the values that do not load
+    reason: str = ""  # the `subcode` of the error
 
 
 class Outcome(Record, frozen=True):
@@ -75,7 +76,8 @@ class Outcome(Record, frozen=True):
     "refused". A refusal has a `fix`, and the component "" if it concerns the whole topology.
 
     `why` is for people. `reason` is for programs: "no_position", "from_beginning", "without_state",
-    "changed_expressions", or "" if the result needs no further distinction.
+    "changed_expressions", "state_mismatch", "no_state", or "" if the result needs no further distinction. For SQL,
+    `step` is the table or view that the component belongs to, and `keeps_step_state` is set if it holds its state.
     """
 
     component: str
@@ -83,6 +85,8 @@ class Outcome(Record, frozen=True):
     why: str = ""
     fix: str = ""
     reason: str = ""
+    step: str = ""
+    keeps_step_state: bool = False
 
 
 class Submission(Record, frozen=True):

@@ -262,6 +262,7 @@ class Failure(Record, frozen=True, tag="failure"):
     message: str
     fix: str = ""
     leader: str = ""
+    reason: str = ""  # the `subcode` of the error
 
 
 Response = Union[

@@ -75,7 +75,7 @@ class Block:
     `decoder` returns one result per record: its row, an error, or None to skip it. Given a record's index, `origin`
     returns where it came from and `raw` returns what its dead letter shows. `times` provides event times, which are
     used if the spout names no event-time field, and `ids` provides message ids. `state` is stored in dead letters for
-    `Source.decode_again`.
+    `Source.decode_again`. `letter_id` returns the message id of a bad record's dead letter, by default its origin.
 
     `layout` is the records' format, provided that any parser for that format reads them correctly, and `columns` maps
     each CSV column to its field. If the records are whole tables, `more_rows` is the number of rows in excess of the
@@ -98,6 +98,7 @@ class Block:
     """Set it if the values of JSON columns are always JSON text, so that SQL also parses scalars such as `5`."""
     more_rows: int = 0
     proves_decoding: bool = True
+    letter_id: Callable[[int], object] | None = None
     is_inconclusive: Callable[[int], bool] | None = None
 
     def __len__(self) -> int:

@@ -84,7 +84,7 @@ class LoadChecker:
         shutil.rmtree(home, ignore_errors=True)
         if result.problem and check.request.savepoint is None:
             problem = f"the new version failed to load on supervisor {self.supervisor}, so nothing was changed"
-            result = LoadResult(f"{problem}: {result.problem}", result.fix)
+            result = LoadResult(f"{problem}: {result.problem}", result.fix, reason=result.reason)
         if result.problem and check.request.warm_ups and not check.cancelled.is_set():
             logger.warning("state could not be preloaded, so its workers take longer to start: %s", result.problem)
         check.result = result

@@ -12,6 +12,7 @@ from typing import Any, ClassVar
 from zoneinfo import ZoneInfo
 
 from rainband.clock import to_seconds
+from rainband.error_kinds import with_reason
 from rainband.errors import UsageError, ValueRefused
 
 PER_SECOND = {"s": 1, "ms": 10**3, "us": 10**6, "ns": 10**9}
@@ -115,7 +116,8 @@ class EventTime:
     def _scaled(self, number: float) -> float:
         if self.unit is None and abs(number) >= SECONDS_MAX:
             unit = next((unit for unit, size in PER_SECOND.items() if abs(number) / size < SECONDS_MAX), "ns")
-            raise self._refusal(number, "is too large for seconds since 1970", f'unit="{unit}"')
+            error = self._refusal(number, "is too large for seconds since 1970", f'unit="{unit}"')
+            raise with_reason(error, "unknown_time_unit", column=self.field, value=number, unit=unit)
         return number / PER_SECOND[self.unit or "s"]
 
     def _parse(self, text: str) -> datetime | float:

@@ -17,7 +17,7 @@ class SourceBatch(NamedTuple):
 
     `times` holds their event times, and `ids` generates their message ids. `raw`, `origin` and `state` take a record's
     index and return the details for its dead letter. If the tuples carry tables, `more_rows` is the number of rows in
-    excess of the number of tuples.
+    excess of the number of tuples. `letter_id` returns the message id of a dead letter, by default its origin.
     """
 
     partition: str
@@ -28,6 +28,7 @@ class SourceBatch(NamedTuple):
     origin: Callable[[int], str] = str
     state: Callable[[int], object] | None = None
     more_rows: int = 0
+    letter_id: Callable[[int], object] | None = None
 
 
 class Wakeup(NamedTuple):

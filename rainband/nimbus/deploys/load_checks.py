@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Set
 from dataclasses import dataclass, field
 
+from rainband.error_kinds import with_reason
 from rainband.errors import Refused
 from rainband.records.deploys import CheckLoad, LoadChecked, LoadResult
 from rainband.records.heartbeats import SupervisorHeartbeat
@@ -39,7 +40,7 @@ class LoadChecks:
         check.supervisors, check.asked_at = wanted, now
         for _, result in sorted(check.results.items()):
             if result.problem:
-                raise Refused(result.problem, result.fix)
+                raise with_reason(Refused(result.problem, result.fix), result.reason)
         has_bad_values = request.savepoint is not None and bool(check.results) and not self.is_whole(request.token)
         unloadable = max([result.unloadable for result in check.results.values()], default="")
         return LoadChecked(wanted <= check.results.keys(), has_bad_values, unloadable)

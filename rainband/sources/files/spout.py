@@ -12,6 +12,7 @@ from typing import IO, Any, Self
 
 from rainband import EventTime, TopologyContext, UsageError
 from rainband.durations import Seconds, in_seconds
+from rainband.error_kinds import with_reason
 from rainband.formats import Avro, Csv, Format, Lines, Parquet, Protobuf, Raw
 from rainband.formats.csv_rows import distinct, names_in
 from rainband.formats.decoding import Decoder
@@ -193,7 +194,8 @@ class FileSpout(SourceSpout[Model]):
         for file, path in self._first_files():
             if names := self._fields_in(file, path, format):
                 return names
-        raise UsageError(f"FileSpout: {self._shown} has no header or row here to infer its fields from", NAME_FIELDS)
+        problem = f"FileSpout: {self._shown} has no header or row here to infer its fields from"
+        raise with_reason(UsageError(problem, NAME_FIELDS), "unknown_fields")
 
     def _fields_in(self, file: IO[bytes], path: str, format: Format | None) -> Sequence[str]:
         with closing(Content(file, path, True, self._text.encoding)) as content:

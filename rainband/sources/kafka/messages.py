@@ -59,6 +59,7 @@ class Messages:
             ids=lambda: [(message.partition(), message.offset()) for message in messages],
             state=lambda index: {name: part_or_none(methodcaller(name), messages[index]) for name in METADATA},
             layout=PLAIN_JSON if is_plain else None,
+            letter_id=lambda index: f"{partition} {messages[index].offset()}",
             is_inconclusive=lambda index: values[index] is None,
         )
 

@@ -128,7 +128,7 @@ def located(node: Node) -> Iterator[None]:
     except QueryRefused:
         raise
     except UsageError as error:
-        refusal = QueryRefused(at(node, in_sql(error.message)), in_sql(error.fix))
+        refusal = QueryRefused(at(node, in_sql(error.message, error)), in_sql(error.fix, error))
         refusal.subcode = error.subcode
         raise refusal from None
     except duckdb.Error as error:

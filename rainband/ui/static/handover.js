@@ -4,8 +4,8 @@ import { h } from "./dom.js";
 import { labelOf, sentence } from "./words.js";
 
 const EVERYTHING = "*";
-const STATE = /^state of /;
-const AROUND_STEP = /^(state of|rows of|.* →) | \(\d+\)$/g;
+// For these refusals, the choices of this dialog replace the advice about command-line options.
+const CHOSEN_HERE = ["state_mismatch", "changed_expressions", "no_state"];
 const ORDER = ["refused", "dropped", "starts over", "keeps nothing", "continues"];
 
 export class Handover {
@@ -33,15 +33,15 @@ export class Handover {
     const labels = { ...now.labels, ...found.labels };
     const isSaidTwice = (one) => one.result === "dropped" && found.components.some(({ component, result }) => component === one.component && result === "starts over");
     const outcomes = found.components.filter((one) => one.result !== "keeps nothing" || one.why).filter((one) => !isSaidTwice(one)).sort((a, b) => ORDER.indexOf(a.result) - ORDER.indexOf(b.result));
-    const list = (some) => h("ul", { class: "outcomes" }, some.map((one) => outcome(one, labels)));
+    const list = (some) => h("ul", { class: "outcomes" }, some.map((one) => outcome(one, labels, found.components)));
     const continuing = outcomes.filter((one) => one.result === "continues");
     const notable = outcomes.filter((one) => one.result !== "continues" && (!this.startsOver || one.result === "refused"));
     // Where rows can be deleted, any change is refused for all steps, with checksums that tell people nothing.
     const alike = notable.filter((one) => one.reason === "changed_expressions");
     // A step of SQL runs as several components, and each sink has its own copy of the steps above it.
     const fresh = notable.filter((one) => one.reason === "without_state" && Object.keys(labels).length > 0);
-    const steps = (some) => [...new Set(some.map((one) => labelOf(labels, one.component).replace(AROUND_STEP, "")))];
-    const [begun, kept] = [fresh, continuing].map((some) => steps(some.filter((one) => STATE.test(labelOf(labels, one.component)))));
+    const steps = (some) => [...new Set(some.map((one) => one.step || labelOf(labels, one.component)))];
+    const [begun, kept] = [fresh, continuing].map((some) => steps(some.filter((one) => one.keeps_step_state)));
     const refused = [...new Set(notable.filter((one) => one.result === "refused" && one.component).map((one) => one.component))];
     const goesOn = continuing.some((one) => now.components[one.component]?.kind === "spout");
     const losesRows = notable.some((one) => one.reason === "without_state" && now.components[one.component]?.kind !== "spout");
@@ -59,13 +59,13 @@ export class Handover {
   }
 }
 
-function outcome({ component, result, why, fix }, labels) {
+function outcome({ component, result, why, fix, reason }, labels, all) {
   const named = (text) => text.replace(/'([\w.-]+)'/g, (whole, name) => {
     const owner = [name, name.slice(0, name.lastIndexOf("."))].find((one) => Object.hasOwn(labels, one));
-    return owner ? `'${labels[owner].replace(STATE, "")}'` : whole;
+    const step = all.find((other) => other.component === owner && other.keeps_step_state)?.step;
+    return owner ? `'${step ?? labels[owner]}'` : whole;
   });
-  // The choices of this dialog stand for the advice about options and commands.
-  const advice = fix.split(". ").filter((part) => part && !/--|submit/.test(part)).map(sentence).join(" ");
+  const advice = fix && !CHOSEN_HERE.includes(reason) ? sentence(fix) : "";
   const isExplained = why && (result === "refused" || !(Object.hasOwn(labels, component) || result === "continues"));
   return h("li", { class: ["refused", "dropped"].includes(result) && "bad" }, component && [h("strong", { title: component }, labelOf(labels, component)), ` ${result}`],
     isExplained && h("small", null, sentence(named(why)), ` ${advice}`));

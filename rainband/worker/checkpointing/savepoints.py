@@ -29,10 +29,11 @@ from rainband.checkpoints.files import (
     WHOLE,
     SavedRows,
 )
-from rainband.checkpoints.losses import Losses
+from rainband.checkpoints.losses import Losses, state_mismatch
 from rainband.checkpoints.mapping import Place, StateMapping, how_to_fix, key_width
 from rainband.checkpoints.parts import part_records
 from rainband.checkpoints.positions import decode_position, merged_positions, pickle_types_of
+from rainband.error_kinds import STATE_MISMATCH, with_reason
 from rainband.errors import Refused, StoreError
 from rainband.groupings.specs import ALL, FIELDS, GLOBAL
 from rainband.records.checkpoints import Checkpoint
@@ -141,13 +142,14 @@ def check_savepoint(
             losses.check(HOW_TO_SKIP)
             for loss in losses.found.values():
                 if isinstance(loss.error, ClassChanged):
-                    raise StoreError(str(loss), loss.fix + HOW_TO_SKIP)
+                    raise state_mismatch(str(loss), loss.fix + HOW_TO_SKIP)
         if may_merge_keys(savepoint, plan):
             check_keys(savepoint, read, redistribution.mapping, checked)
     except StoreError as error:
-        raise Refused(f"{cannot}: {error.message}", error.fix) from None
+        raise with_reason(Refused(f"{cannot}: {error.message}", error.fix), error.subcode) from None
     for name, count in redistribution.stranded.items():
-        raise Refused(f"{cannot}: no bolt takes over {count:,} row(s) that are waiting in '{name}'", how_to_fix(name))
+        problem = f"{cannot}: no bolt takes over {count:,} row(s) that are waiting in '{name}'"
+        raise with_reason(Refused(problem, how_to_fix(name)), STATE_MISMATCH)
     return losses.describe()
 
 

@@ -58,8 +58,10 @@ def load_everything(home: Path, nimbus: NimbusConnection) -> LoadResult:
             return LoadResult()
         read = SavepointFiles(savepoint, {}, home.parent, home, nimbus.call).read
         unloadable = check_savepoint(savepoint, read, plan, checked=set(request.checked), is_early=request.is_early)
-    except (RainbandError, OSError) as error:
-        return LoadResult(error.message, error.fix) if isinstance(error, RainbandError) else LoadResult(str(error))
+    except RainbandError as error:
+        return LoadResult(error.message, error.fix, reason=error.subcode)
+    except OSError as error:
+        return LoadResult(str(error))
     return LoadResult(is_whole=not unloadable, unloadable=unloadable)
 
 

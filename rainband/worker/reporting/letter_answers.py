@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 
 from rainband.errors import describe_error
-from rainband.records.letters import GROUPS_MAX, AskLetters, LettersFound, StoredLetter
+from rainband.records.letters import GROUPS_MAX, AskLetters, LetterGroup, LettersFound, StoredLetter
 from rainband.topology.plan import Plan
 from rainband.topology.streams import DEAD_LETTERS, LATE
 from rainband.topology.tuples import Tuple
@@ -55,7 +55,7 @@ class LetterAnswers:
         listing.used_at = now
         letters: list[StoredLetter] = []
         room = ANSWER_BYTES
-        largest = []
+        largest: list[LetterGroup] = []
         for group, newest_ids in groups.largest() if groups else ():
             examples = []
             for letter_id in newest_ids:

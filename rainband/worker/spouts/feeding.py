@@ -271,7 +271,7 @@ class SpoutFeed:
         reason = f"{origin}: {describe_error(result)}"
         letter = Letter(spout.emitter.component, DEFAULT, ("raw",), (batch.raw(index),), reason)
         letter.origin, letter.state = origin, [state]
-        spout.letters.give_up(letter, origin.replace(" at offset", ""))
+        spout.letters.give_up(letter, origin if batch.letter_id is None else batch.letter_id(index))
         spout.report_given_up(letter, origin)
 
 

@@ -1,0 +1,68 @@
+"""SQL and the deploy dialog choose their advice by the reason of an error, not by its words."""
+
+import pytest
+
+from kit.queries import run, table
+from rainband import LocalCluster, Refused
+from rainband.client.previews import expected_savepoint, outcomes
+from rainband.client.savepoints import UNCHANGED
+from rainband.error_kinds import with_reason
+from rainband.errors import UsageError
+from rainband.messaging.rpc import error_of, failure_of
+from rainband.records.requests import Failure
+from rainband.sql import Query, QueryRefused
+from rainband.sql.wording import in_sql
+
+
+def test_a_reworded_fix_is_still_replaced():
+    error = with_reason(UsageError("FileSpout: it is empty", "Pass any Python you like"), "unknown_fields")
+    assert in_sql(str(error), error) == "it is empty. List its columns in CREATE TABLE"
+
+
+def test_a_time_in_milliseconds_names_the_formula_for_its_column(tmp_path):
+    (letter,) = run(table(tmp_path, "a", [{"t": 1_700_000_000_000}]) + "FROM a").dead
+    assert letter.error.endswith(
+        "field 't': it is 1700000000000, which is too large for seconds since 1970. "
+        "Declare it as BIGINT, and add a column such as moment AS epoch_ms(t)"
+    )
+
+
+@pytest.mark.parametrize(
+    ("content", "columns", "options", "advice"),
+    [
+        ("", "", "", "List its columns in CREATE TABLE$"),
+        ("a\n", "(a TEXT, b TEXT)", ", format = 'lines'", r"format = 'csv' or format = 'json' \(in the WITH"),
+    ],
+)
+def test_a_refused_table_gets_advice_in_sql(tmp_path, content, columns, options, advice):
+    (tmp_path / "a.csv").write_text(content)
+    with pytest.raises(QueryRefused, match=advice):
+        Query(f"CREATE TABLE a {columns} WITH (connector = 'file', path = '{tmp_path}/a.csv'{options}); FROM a")
+
+
+def test_outcomes_name_their_step_and_refusals_their_reason(tmp_path):
+    def totals(key):
+        return Query(
+            "CREATE TABLE orders (item TEXT, city TEXT) WITH (connector = 'generated');"
+            f"CREATE VIEW totals AS SELECT {key} AS name, count(*) AS n FROM orders GROUP BY 1;"
+            f"CREATE TABLE kept (name TEXT PRIMARY KEY, n BIGINT) WITH (connector = 'sqlite', "
+            f"url = 'sqlite:///{tmp_path}/kept.db'); INSERT INTO kept FROM totals"
+        ).topology("job")
+
+    with LocalCluster(virtual_clock=True) as cluster:
+        running = cluster.submit(totals("item"))
+        changed = totals("item || city")
+        savepoint = expected_savepoint(running._control, "job")
+        with pytest.raises(Refused) as refusal:
+            cluster.submit(
+                Query("CREATE TABLE t (a INT) WITH (connector = 'generated'); FROM t").topology("job"), replace=True
+            )
+    keepers = [outcome for outcome in outcomes(savepoint, changed.plan, UNCHANGED) if outcome.keeps_step_state]
+    assert {outcome.step for outcome in keepers} == {"totals"}
+    assert refusal.value.subcode == "state_mismatch"
+
+
+def test_the_reason_of_a_refusal_reaches_the_client_also_from_an_older_nimbus():
+    assert error_of(failure_of(with_reason(Refused("what", "any fix"), "state_mismatch"))).subcode == "state_mismatch"
+    assert error_of(Failure("refused", "what", "Use --drop-state count")).subcode == "state_mismatch"
+    assert error_of(Failure("refused", "what", "Kill one first")).subcode == ""
