@@ -13,6 +13,7 @@ from math import inf
 
 import msgspec
 
+from rainband.error_kinds import SERVICE
 from rainband.metrics import proofs, retry_advice
 from rainband.metrics.diagnosis import (
     FAILS,
@@ -24,6 +25,7 @@ from rainband.metrics.diagnosis import (
     sentence,
     still_loading,
 )
+from rainband.metrics.new_errors import Deploy
 from rainband.metrics.proofs import degraded, failing
 from rainband.metrics.proofs import rows as rows
 from rainband.metrics.terms import USUAL_TERMS, Terms
@@ -134,16 +136,22 @@ def blame_deploy(findings: Sequence[Finding], now: Statistics, lately: Lately, h
             continue
         named += errors
         unnamed = [error for error in unnamed if error not in errors]
-        error = errors[0]
-        where = f" in `{error.component}`" if error.component in now.components.keys() - {finding.component} else ""
-        message = error.error.partition("\n")[0][:ERROR_CHARACTERS_MAX].replace("`", "'")
-        text = sentence(f"{finding.text} This error{where} began with the last deploy: {message}")
-        option = " --with-state" if lately.deploy.needs_old_state else ""
-        advice = f"Deploy a fix, or undo the deploy (rainband rollback {now.name}{option})."
-        hint = msgspec.structs.replace(finding.hint or see("errors", now.name), advice=advice)
-        yield msgspec.structs.replace(
-            finding, text=text, cure=text_of(hint), hint=hint, rollback_to=lately.deploy.rollback_to
-        )
+        yield with_rollback(finding, errors[0], lately.deploy, now)
+
+
+def with_rollback(finding: Finding, error: ErrorRecord, deploy: Deploy, now: Statistics) -> Finding:
+    """Name the new error. The rollback replaces the advice on retries, unless a service may really be down."""
+    where = f" in `{error.component}`" if error.component in now.components.keys() - {finding.component} else ""
+    message = error.error.partition("\n")[0][:ERROR_CHARACTERS_MAX].replace("`", "'")
+    named = "" if message in finding.text else f": {message}"
+    text = sentence(f"{finding.text} This error{where} began with the last deploy{named}")
+    command = f"rainband rollback {now.name}{' --with-state' if deploy.needs_old_state else ''}"
+    hint = finding.hint or see("errors", now.name)
+    advice = f"Deploy a fix, or undo the deploy ({command})."
+    if error.code == SERVICE:
+        advice = f"{hint.advice} If the deploy is the cause, undo it ({command}).".strip()
+    hint = msgspec.structs.replace(hint, advice=advice)
+    return msgspec.structs.replace(finding, text=text, cure=text_of(hint), hint=hint, rollback_to=deploy.rollback_to)
 
 
 def may_cause(error: ErrorRecord, finding: Finding, now: Statistics, has_state: bool) -> bool:
