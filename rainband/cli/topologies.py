@@ -219,7 +219,8 @@ def side_effects(earlier: Statistics, moved: Collection[str], plan: Plan) -> Ite
         if name not in moved:
             continue
         now = plan.components[name]
-        if now.kind == "spout" and earlier.workers_running and name not in positioned(earlier):
+        had_position = name in positioned(earlier) if earlier.workers_running else now.seeks
+        if now.kind == "spout" and not had_position:
             yield f"spout {name} had no position, so it was reopened"
         is_divided = now.kind == "bolt" and now.tasks > was.tasks == 1 and not (now.key_fields or now.stateful)
         if is_divided and feeds_keyed_sink(plan, name):
