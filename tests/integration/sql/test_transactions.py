@@ -76,6 +76,7 @@ class BankReader(ChangeReader):
     def __init__(self, source, position):
         self.source, self.snapshot, self.has_fetched, self.next = source, None, False, 0
         self.trickle = Trickle()
+        self.loop_thread = None
         self.place = self.position = position or (0, 0)
         self.last_transaction = self.place[0] if self.place[1] else 0
         self.parser = Parser(self.place, None)
@@ -83,7 +84,7 @@ class BankReader(ChangeReader):
             oid: Relation(oid, name, {"id": int, "cents": int}, ["id"]) for oid, name in enumerate(TABLES)
         }
 
-    def _parse(self, limit):
+    def _parse(self, limit, may_query=True):
         while self.next < self.bank.arrived and len(self.parser.changes) < limit:
             self.parser.feed(self.bank.packets[self.next])
             self.next += 1
