@@ -24,10 +24,11 @@ from rainband.models import family_of, field_names
 
 
 class Decoder:
-    """Decodes records into rows.
+    """Decodes `records` into rows of `fields`.
 
-    Each method returns one result per record: its row, the error for which it is dead-lettered, or None.
-    `context` is required for a format with a `secret`.
+    `format` is the format of messages, and `event_time` specifies how to parse their time field. `context` is required
+    for a format with a `secret`. Each method returns one result per record: its row, the error for which it is
+    dead-lettered, or None.
     """
 
     context: TopologyContext | None = None
@@ -55,7 +56,7 @@ class Decoder:
             raise with_reason(UsageError(problem, fix), "too_many_fields")
 
     def with_dates_of(self, sample: Sequence[Any]) -> Decoder:
-        """Return a decoder that has inferred from a JSON file's first records whether dates are day-first."""
+        """Return a decoder that has inferred from a `sample` of JSON records whether dates are day-first."""
         keys = {plain_name(each.field.key) for each in self.converters if each.kind in (date, datetime)}
         if not keys:
             return self
@@ -91,7 +92,7 @@ class Decoder:
         return self.fields.validated(rows)
 
     def columns(self, columns: Mapping[str, Sequence[Any]]) -> list[Decoded]:
-        """Decode objects that are supplied column by column. This is much faster as long as the data is clean."""
+        """Decode objects that are supplied as `columns`. This is much faster as long as the data is clean."""
         try:
             converted = [each.values(columns[each.field.key]) for each in self.converters]
         except (KeyError, ValueError, msgspec.MsgspecError):
@@ -199,7 +200,7 @@ class Decoder:
 
 
 def named_values(record: Any) -> Mapping[Any, Any] | None:
-    """Return the values of a dict, model or named tuple, keyed by name. Returns None for any other type."""
+    """Return the values of `record`, a dict, model or named tuple, by name. Returns None for any other type."""
     kind = type(record)
     if kind in (tuple, list, int, str):
         return None

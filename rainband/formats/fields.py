@@ -54,13 +54,14 @@ class Field(NamedTuple):
 
 
 class Fields:
-    """The fields of a row. If both are given, `outputs` selects from the fields of `of`.
+    """Describes the fields of a row, given as names in `outputs` or as the model `of`.
 
-    With `optional`, missing values default to None in rows that have no model. Raises UsageError.
+    If both are given, `outputs` selects from the model's fields. With `optional`, missing values default to None in
+    rows that have no model. Raises UsageError.
     """
 
     on_left_out: Callable[[list[str]], None] | None = None
-    """If the fields were guessed, it is called with the names in the data that no field reads, once for each name."""
+    """A callback for guessed fields. It receives the names in the data that no field reads, once per name."""
 
     def __init__(self, outputs: Sequence[str] = (), of: type[Any] | None = None, *, optional: bool = False) -> None:
         self.model = of
@@ -83,13 +84,13 @@ class Fields:
         return tuple([field.name for field in self.read])
 
     def validated(self, rows: list[Decoded]) -> list[Decoded]:
-        """Validate rows of the fields in `read` against the model, if the model has custom code."""
+        """Validate `rows` of the fields in `read` against the model, if the model has custom code."""
         if not self._makes_model:
             return rows
         return [attempt(self._through_model, row) if isinstance(row, tuple) else row for row in rows]
 
     def instance(self, row: Row) -> Any:
-        """Build a model instance from a row of the fields in `read`."""
+        """Build a model instance from a `row` of the fields in `read`."""
         assert self.model is not None
         if self.is_pydantic:
             given = {field.key: value for field, value in zip(self.read, row, strict=True) if value is not UNSET}
@@ -101,7 +102,7 @@ class Fields:
         return tuple([made[name] if isinstance(made, dict) else getattr(made, name) for name in self.names])
 
     def is_parsed_by_model(self, name: str) -> bool:
-        """Whether the model has custom code that expects this field's raw, unconverted value."""
+        """Whether the model has custom code that expects the raw, unconverted value of the field `name`."""
         model: Any = self.model
         if not self.is_pydantic:
             return any(each.name == name and each.converter for each in getattr(model, "__attrs_attrs__", ()))
@@ -112,7 +113,7 @@ class Fields:
         )
 
     def check_columns(self, what: str, names: Sequence[str]) -> None:
-        """Raise UsageError unless `names` includes every required field, and none of them twice."""
+        """Raise UsageError about the input `what` unless its column `names` have each required field exactly once."""
         for field, places in zip(self.read, self.places_in(names), strict=True):
             if len(places) > 1:
                 raise UsageError(f"{what} has several columns {field.key!r}", "Rename all but one")
@@ -121,7 +122,7 @@ class Fields:
                 raise with_reason(UsageError(problem, MISSING_FIELD_FIX), "missing_field")
 
     def note_names(self, names: Iterable[str]) -> None:
-        """Record the names seen in a record or header, so that `on_left_out` is notified of new ones."""
+        """Record the `names` seen in a record or header, so that `on_left_out` is notified of new ones."""
         if self.on_left_out is None or len(self._left_out) >= LEFT_OUT_MAX:
             return
         new = [name for name in names if name and name not in self.types and name not in self._left_out]

@@ -28,9 +28,10 @@ STANDARD = EventTime("")
 
 @dataclass(frozen=True)
 class Spelling:
-    """How a file formats its values; None means unknown.
+    """Describes how a file writes numbers and dates. None means unknown.
 
-    `groups` is true if it is known to use thousands separators.
+    `decimal`, `day_first` and `time_format` work as in `Csv`. `groups` is true if the file is known to use thousands
+    separators.
     """
 
     decimal: str | None = "."
@@ -39,7 +40,7 @@ class Spelling:
     time_format: str | None = None
 
     def with_numbers(self, samples: Iterable[str]) -> Spelling:
-        """Infer the number format from the numbers that are unambiguous."""
+        """Infer the number format from those `samples` that are unambiguous."""
         marks, groups = set(), False
         for text in map(_tidy, samples):
             fitting = [mark for mark, pattern in BY_MARK.items() if pattern.fullmatch(text)]
@@ -49,13 +50,13 @@ class Spelling:
         return replace(self, decimal=marks.pop(), groups=groups) if len(marks) == 1 else self
 
     def with_dates(self, samples: Iterable[str]) -> Spelling:
-        """Infer the date order from the dates whose day is greater than 12."""
+        """Infer the date order from those `samples` whose day is greater than 12."""
         dates = [found for text in samples if (found := DATE.fullmatch(text.strip())) and len(found[4]) == 4]
         orders = {int(found[1]) > 12 for found in dates if (int(found[1]) > 12) != (int(found[3]) > 12)}
         return replace(self, day_first=orders.pop()) if len(orders) == 1 else self
 
     def number(self, written: str) -> str:
-        """Return the number in Python's notation. Raises ValueError."""
+        """Return the number `written` in Python's notation. Raises ValueError."""
         text = _tidy(written)
         if text.lstrip("+-").lower() in NOT_FINITE:
             return text
@@ -71,7 +72,7 @@ class Spelling:
         return text.replace(OTHER_MARK[mark], "").replace(",", ".")
 
     def moment(self, written: str) -> datetime:
-        """Parse a date and time. Raises ValueError."""
+        """Parse `written` as a date and time. Raises ValueError."""
         text = written.strip()
         if self.time_format:
             with suppress(ValueError):

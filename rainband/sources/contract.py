@@ -32,7 +32,7 @@ class Gap(RainbandError):
 
 @dataclass
 class SourceContext:
-    """What a source receives when it starts.
+    """Gives a Source access to its task, its decoder and the engine. It is passed to `Source.start`.
 
     `task` provides secrets, settings and metrics. `decoder` builds rows using the spout's fields and format. `now`
     returns monotonic seconds, which are virtual in tests. `is_alone` is true if this task reads all partitions. `feed`
@@ -46,7 +46,7 @@ class SourceContext:
     feed: Feed | None = None
 
     def wall(self) -> float:
-        """Seconds since 1970. In tests, this is virtual time."""
+        """Return the wall-clock time in seconds since 1970. In tests, this is virtual time."""
         return datetime.now(UTC).timestamp() if self.feed is None else self.feed.wall()
 
     def wake(self, at_once: bool = False) -> None:
@@ -62,7 +62,7 @@ class SourceContext:
         return settings_in(self.task, secret)
 
     def report_gap(self, what: str, rows: int = 0) -> None:
-        """Report that rows were lost, and how many if known. This increments the counters `gaps` and `rows_missed`."""
+        """Report `what` was lost, and how many `rows` if known. Increments the counters `gaps` and `rows_missed`."""
         self.task.counter("gaps").inc()
         self.task.counter("rows_missed").inc(rows)
         self.task.report_error(Gap(what))
@@ -70,7 +70,7 @@ class SourceContext:
 
 @dataclass
 class Block:
-    """A batch of records with metadata, for readers that need to return more than a plain list.
+    """A batch of `records` with metadata, for readers that need to return more than a plain list.
 
     `decoder` returns one result per record: its row, an error, or None to skip it. Given a record's index, `origin`
     returns where it came from and `raw` returns what its dead letter shows. `times` provides event times, which are
@@ -95,7 +95,7 @@ class Block:
     layout: Format | None = None
     columns: Sequence[str] = ()
     has_json_text: bool = False
-    """Set it if the values of JSON columns are always JSON text, so that SQL also parses scalars such as `5`."""
+    """Whether the values of JSON columns are always JSON text, so that SQL also parses scalars such as `5`."""
     more_rows: int = 0
     proves_decoding: bool = True
     letter_id: Callable[[int], object] | None = None
@@ -110,22 +110,21 @@ class Block:
 
 
 class Reader:
-    """Reads one partition."""
+    """The base class for reading one partition of a `Source`. Implement `read`, and keep `position` up to date."""
 
     position: Any = None
-    """Where to continue after the last batch: a number, a text, or a tuple of those."""
+    """The position at which to resume after the last batch: a number, a string, or a tuple of those."""
     ended: bool = False
-    """Set it when the partition will never have more."""
+    """Whether the partition has ended. Set it when there will never be more records."""
     has_unread: bool = False
-    """Set it while records wait although `read` has none yet. Then event time waits for them."""
+    """Whether records are pending that `read` cannot return yet. The watermark then waits for them."""
     outage_reason: str = ""
-    """Set it to the reason while `read` raises nothing, although the partition does not work."""
+    """The reason for an outage in which `read` does not raise. Leave it empty while the partition works."""
     awaits_commit: bool = False
-    """Set it when the server will soon send no more until a `commit`. Then the next checkpoint starts early."""
+    """Whether the server is about to stop sending until the next `commit`. The next checkpoint then starts early."""
 
     def read(self, limit: int) -> Sequence[Any] | Block:
-        """Return up to `limit` records, possibly none: messages in the spout's format, or else dicts, models or rows.
-        """
+        """Return up to `limit` records, or none: messages in the spout's format, or else dicts, models or rows."""
         raise NotImplementedError(f"{type(self).__name__} must define read(self, limit)")
 
     def wakeup(self) -> Wakeup | None:
@@ -151,22 +150,27 @@ class Reader:
 
 
 class Source:
-    """A system to read from. Each task has its own copy, so connect in `start` or `open`, not in `__init__`."""
+    """The base class for custom sources: partitioned systems that a `SourceSpout` reads. Implement `open`.
+
+    Each task has its own copy, so connect in `start` or `open`, not in `__init__`. `partition` is one of the names that
+    `partitions` returns, and `positions` maps these names to stored positions.
+    """
 
     ends: bool = False
-    """If True, partitions are listed once, and the spout finishes when all have ended."""
+    """Whether the source is bounded. If so, partitions are listed once, and the spout finishes when all have ended."""
     follow_s: Seconds = 30.0
-    """Otherwise they are listed at this interval."""
+    """The interval at which an unbounded source is checked for new partitions."""
     blocking: bool = False
-    """Set it if calls wait for a server. Then they get a thread. `read` should still return within a second."""
+    """Whether calls block on a server, and so need their own thread. `read` should still return within a second."""
     sequential: bool = False
-    """If True, rows without event time are read from the first partition that has some, not from each in turn."""
+    """Whether rows without event times are read from the first partition that has any, instead of round-robin."""
     replays: bool = True
-    """False if `open` cannot return to a position, as with a queue that redelivers what was not committed."""
+    """Whether `open` can rewind to a position. Set it to False for a queue that redelivers uncommitted messages."""
     delivery_guarantee: str = ""
-    """What `submit` says about it in a topology with state, if `replays` does not say it all."""
+    """The guarantee that `submit` prints in a stateful topology, if the one implied by `replays` is not enough."""
 
     context: SourceContext
+    """The context that was passed to `start`."""
     _captures_changes = False  # it emits the rows of a table once, and then only those that change
 
     def _describe_start(self) -> str:
@@ -194,7 +198,7 @@ class Source:
             raise UsageError(problem, "Write its rows to files first, and read those")
 
     def start(self, context: SourceContext) -> None:
-        """Called first. If this raises, the topology does not start."""
+        """Called first when the task starts. If it raises, the topology does not start."""
         self.context = context
 
     def renamed(self, positions: Mapping[str, Any]) -> Mapping[str, str]:
@@ -221,7 +225,7 @@ class Source:
         return None
 
     def task_of(self, partition: str, tasks: int) -> int:
-        """The index of the task that reads a partition.
+        """Return the index of the task that reads `partition`, given the number of `tasks`.
 
         Names that differ in their last number are assigned round-robin.
         """
@@ -239,7 +243,7 @@ class Source:
         raise NotImplementedError(f"{type(self).__name__} must define open(self, partition, position)")
 
     def decode_again(self, raw: Any, state: Any) -> Decoded:
-        """Decode the record of a dead letter that is being replayed."""
+        """Decode the `raw` record of a dead letter that is being replayed. `state` comes from `Block.state`."""
         return self.context.decoder.decode([raw])[0]
 
     def close(self) -> None:

@@ -30,7 +30,7 @@ AMBIGUOUS = (
 
 @dataclass(frozen=True)
 class EventTime:
-    """For `event_time`: the field that holds a row's time, and how to parse it.
+    """Specifies the `field` that holds a row's event time, and how to parse it. Pass it as a spout's `event_time`.
 
     `unit` is the unit of numeric timestamps since 1970: "s", "ms", "us" or "ns". `format` is a strptime format, for
     text that is neither ISO 8601 nor RFC 2822. `zone` is the time zone to assume for naive times, such as

@@ -13,11 +13,12 @@ if TYPE_CHECKING:
 
 
 class SourceBatch(NamedTuple):
-    """Records from one partition. For each record, `rows` holds a tuple to emit, an error to dead-letter, or None.
+    """A batch of records from one `partition`, for `Feed.send`.
 
-    `times` holds their event times, and `ids` generates their message ids. `raw`, `origin` and `state` take a record's
-    index and return the details for its dead letter. If the tuples carry tables, `more_rows` is the number of rows in
-    excess of the number of tuples. `letter_id` returns the message id of a dead letter, by default its origin.
+    For each record, `rows` holds a tuple to emit, an error to dead-letter, or None. `times` holds their event times,
+    and `ids` generates their message ids. `raw`, `origin` and `state` take a record's index and return the details for
+    its dead letter. If the tuples carry tables, `more_rows` is the number of rows in excess of the number of tuples.
+    `letter_id` returns the message id of a dead letter, by default its origin.
     """
 
     partition: str
@@ -32,7 +33,7 @@ class SourceBatch(NamedTuple):
 
 
 class Wakeup(NamedTuple):
-    """When an idle reader should be read again, in addition to after a call to `SourceContext.wake`.
+    """Specifies when an idle reader is read again, in addition to after a call to `SourceContext.wake`.
 
     `readable` is a file descriptor, such as a socket's `fileno()`, that becomes readable when records arrive. `at` is a
     time on the `SourceContext.now` clock.
@@ -43,44 +44,45 @@ class Wakeup(NamedTuple):
 
 
 class Feed(Protocol):
-    """Returned by `TopologyContext.feed`. Use it only in the spout's callbacks. The position must be a flat dict."""
+    """The interface through which a spout emits whole batches, returned by `TopologyContext.feed`.
+
+    Use it only in the spout's callbacks. The spout's position must be a flat dict. `partition` is a partition's name.
+    """
 
     context: TopologyContext
-    """That of the task now. A spout without a position outlives its first."""
+    """The task's current context. A spout without a position outlives its first context."""
     deploy: str
-    """Another text after each submit or replace."""
+    """An identifier that changes with each submit or replace."""
     safe: int
     """The number of the last batch that will never have to be read again."""
     is_drained: bool
-    """False from a call of `drain` until what it waits for has happened."""
+    """Whether the last `drain` has completed."""
     checkpoint_pace: tuple[float, float] | None
-    """While checkpoints may come faster than their interval: when the last one began, and how many seconds after that
-    the next one begins if results are waiting."""
+    """When the last checkpoint began, and how many seconds later the next one begins if results are waiting. It is None
+    unless checkpoints may come faster than their interval."""
     has_own_batches: bool
-    """Set it if the source collects rows by itself. Then the spout is called whenever it asks, and does not gather."""
+    """Set this if the source batches rows itself. The spout is then called whenever it asks, with no batching delay."""
     notes: dict[str, Any]
-    """Stored with the position, without being part of it."""
+    """Extra values that are stored with the position, without being part of it."""
     stored_notes: dict[str, Any]
-    """Those that were stored with the position that `seek` gets."""
+    """The `notes` that were stored with the position passed to `seek`."""
     heard: Mapping[int, Mapping[str, Any]]
-    """What each task of this spout, also this one, has last said with `tell`."""
+    """The latest values that each task of this spout, including this one, has broadcast with `tell`."""
 
     def now(self) -> float:
-        """Monotonic seconds, which are virtual in tests."""
+        """Return a monotonic time in seconds. In tests, this is virtual time."""
 
     def wall(self) -> float:
-        """Seconds since 1970. In tests, this is virtual time."""
+        """Return the wall-clock time in seconds since 1970. In tests, this is virtual time."""
 
     def results_written(self) -> Literal["at once", "paced", "each interval"]:
-        """When this spout's results can be written at the earliest: on arrival, at a fast checkpoint, or at the
-        interval.
-        """
+        """Return the earliest that results can be written: on arrival, at a fast checkpoint, or at the interval."""
 
     def room(self) -> int:
         """The maximum number of records for the next batch."""
 
     def send(self, batch: SourceBatch) -> int:
-        """Emit the valid rows and dead-letter the rest. Returns the batch number."""
+        """Emit the valid rows of `batch`, dead-letter the rest, and return the batch number."""
 
     def sleep(self, wakeups: Callable[[], list[Wakeup] | None]) -> None:
         """Signal that the source has no records at the moment.
@@ -99,7 +101,7 @@ class Feed(Protocol):
         """Request an early checkpoint, because the source is waiting for the rows it sent to become safe."""
 
     def note_collected(self, seconds: Seconds) -> None:
-        """Report how long the source has held the oldest row of its next batch. This counts toward the sinks' delay."""
+        """Report for how many `seconds` the source has held its oldest unsent row. This adds to the sinks' delay."""
 
     def drain(self) -> None:
         """Ask to be called again, with `is_drained` set, once the bolts have executed everything this task has sent.
@@ -120,7 +122,7 @@ class Feed(Protocol):
         """How far a partition has advanced in event time, or -inf."""
 
     def tell(self, news: Mapping[str, Any]) -> None:
-        """Broadcast these plain values to all tasks of this spout, repeatedly, until the next call."""
+        """Broadcast the plain values in `news` to all tasks of this spout, repeatedly, until the next call."""
 
     def report(self, error: BaseException) -> None:
-        """Record an error."""
+        """Record `error` among the task's errors."""

@@ -37,12 +37,13 @@ NAME_FIELDS = "Name the fields with outputs=[...] or of=Model"
 
 
 class FileSpout(SourceSpout[Model]):
-    """Reads a file, a glob, a folder, an fsspec URL, or a list of these. "-" means standard input.
+    """Reads the files at `path`: a file, a glob, a folder, an fsspec URL, or a list of these. "-" is standard input.
 
     The format and compression are inferred from the file name. Without `outputs` and `of`, the fields are taken from
-    the first file. With `follow`, the spout keeps reading as files grow, appear and are rotated; otherwise it finishes
-    after the last file. A followed file counts as complete once it has been unchanged for `settle_s` seconds: only then
-    does the spout emit a final line that has no line break, or read a file that cannot be read incrementally.
+    the first file. `outputs`, `of`, `format` and `event_time` work as in `SourceSpout`. With `follow`, the spout keeps
+    reading as files grow, appear and are rotated; otherwise it finishes after the last file. A followed file counts as
+    complete once it has been unchanged for `settle_s` seconds: only then does the spout emit a final line that has no
+    line break, or read a file that cannot be read incrementally.
 
     Set `encoding` for files that are not UTF-8, UTF-16 or Windows-1252. With `errors="replace"`, a row with invalid
     bytes is read instead of being dead-lettered. `settings` are passed to fsspec, and `secret` names a secret that
