@@ -171,7 +171,8 @@ def of_class(kind: type, links: dict[object, str]) -> Iterator[str]:
 
     for name in filter(is_public, members):
         member = getattr(kind, name, None)
-        if name in internal or (name in inherited and not getattr(member, "__doc__", None)):
+        is_plain_override = name in inherited and not getattr(member, "__doc__", None)
+        if name in internal or name in attributes or is_plain_override:
             continue
         if isinstance(member, property):
             yield from (as_code(f"{kind.__name__}.{name}", ""), text_of(member))
