@@ -1,10 +1,13 @@
 """Each page of the guide is short, begins with code, and prints what it shows. `kit/pages.py` says how it is run."""
 
+import re
+
 import pytest
 
-from kit.pages import DOCS, GUIDE, Reader, blocks_of, needs_a_cluster, needs_a_server
+from kit.pages import CONNECTORS, DOCS, GUIDE, Reader, blocks_of, needs_a_cluster, needs_a_server
 
-GUIDE_WORDS_MAX = 36_000
+GUIDE_WORDS_MAX = 25_000  # without the connectors' pages
+CONNECTOR_WORDS_MAX = 2_500  # for each page
 WORDS_BEFORE_CODE_MAX = 80
 WITHOUT_A_TASK = {"index.md", "guarantees.md", "start/concepts.md", "connectors/overview.md", "operate/production.md"}
 
@@ -14,7 +17,21 @@ def name_of(page):
 
 
 def test_the_guide_is_short():
-    assert sum(len(page.read_text().split()) for page in GUIDE) <= GUIDE_WORDS_MAX
+    assert sum(len(page.read_text().split()) for page in GUIDE if page not in CONNECTORS) <= GUIDE_WORDS_MAX
+
+
+@pytest.mark.parametrize("page", CONNECTORS, ids=name_of)
+def test_a_connector_page_is_short(page):
+    assert len(page.read_text().split()) <= CONNECTOR_WORDS_MAX
+
+
+@pytest.mark.parametrize("page", CONNECTORS, ids=name_of)
+def test_a_connector_page_has_an_example_then_options_then_failures(page):
+    text = page.read_text()
+    headings = re.findall(r"^## (.*)", text, re.MULTILINE)
+    assert (headings[0], headings[-1]) == ("Options", "Failures")
+    assert "\n```python" in text.partition("\n## Options")[0]
+    assert "**Guarantee" in text.partition("\n## Failures")[2]
 
 
 @pytest.mark.parametrize("page", [page for page in GUIDE if name_of(page) not in WITHOUT_A_TASK], ids=name_of)
