@@ -66,7 +66,7 @@ class Ordering:
             if self.depends_on_order(later) and not (is_unchanged and has_key_of(later, head)):
                 return True
             if not is_time_window(later):  # whose results are ordered by the watermark
-                stays_unchanged = is_unchanged and later.traits.output is Output.ELEMENTS
+                stays_unchanged = is_unchanged and (later.traits.output is Output.ELEMENTS or later.traits.keeps_key)
                 found = [(reader, stays_unchanged) for reader in self.readers[later]]
                 following += [pair for pair in found if pair not in following]
         return False

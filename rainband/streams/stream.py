@@ -333,7 +333,8 @@ class Stream(Generic[T]):
         converts = any(has_other_fields or read.shape.of is not Tuple or read.holds_packed for read in reads)
         return self._passed_on("rows") if converts else self
 
-    def _passed_on(self, method: str, name: str = "", traits: Traits = PASSES_ON) -> Stream[T]:
+    def _passed_on(self, method: str, name: str = "", traits: Traits = MAPS) -> Stream[T]:
+        """Add a step without a function. With `PASSES_ON`, running topologies could lose a split-off bolt."""
         return self.builder.add_step(Step(method, self.steps, self.shape, name=name, traits=traits))
 
     def _then(self, method: str, traits: Traits, f: object, shape: Shape, options: Any) -> Stream[Any]:

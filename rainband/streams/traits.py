@@ -35,7 +35,10 @@ class Output(Enum):
 
 @dataclass(frozen=True)
 class Traits:
-    """The properties of one kind of step. A wrong `order` or `output` can reorder results, so they have no default."""
+    """The properties of one kind of step. A wrong `order` or `output` can reorder results, so they have no default.
+
+    Changing them for an existing step can add or remove bolts of running topologies.
+    """
 
     order: Order
     output: Output
@@ -43,6 +46,8 @@ class Traits:
     """Whether it starts a bolt that has its name, although it has no state."""
     is_branch: bool = False
     """Whether it is a `branch` or one of its two sides, whose elements are dropped if nothing reads them."""
+    keeps_key: bool = False
+    """Whether its results count as having the key of its input, as `Output.ELEMENTS` do."""
 
 
 MAPS = Traits(Order.IGNORED, Output.ANYTHING)

@@ -261,3 +261,18 @@ def test_a_step_must_declare_its_traits():
         Step("new_step", (), Shape())
     with pytest.raises(TypeError, match="order"):
         Traits(output=Output.ELEMENTS)
+
+
+@pytest.mark.parametrize(
+    ("between", "is_split"),
+    [
+        (lambda rows: rows, False),
+        (lambda rows: rows.merge(rows), True),
+        (lambda rows: rows.key_by("key").window(Last(2)).first(), False),
+    ],
+)
+def test_the_steps_between_two_states_decide_whether_a_function_gets_its_own_bolt(between, is_split):
+    builder = StreamBuilder("job")
+    counts = builder.source(["rain"]).key_by(str).count().filter(bool)
+    between(counts).key_by("key").map_with_state(divmod)
+    assert ("bool" in builder.create_topology().plan.components) == is_split
