@@ -317,6 +317,7 @@ FIELDS = ("user", "shop", "cents")
     [
         (lambda rows: rows.key_by("user"), {("ann",): 404, ("bob",): 20}, FIELDS),
         (lambda rows: rows.key_by("shop", "user"), {(1, "ann"): 4, (1, "bob"): 20, (2, "ann"): 400}, FIELDS),
+        (lambda rows: rows.key_by("cents").debounce(1), {(n,): n for n in (1, 20, 3, 400)}, FIELDS),
         (lambda rows: rows.key_by(lambda row: row.user[0]), {("a",): 404, ("b",): 20}, (*FIELDS, "key")),
         (
             lambda rows: rows.key_by("shop", "user").map(cents),
@@ -332,6 +333,21 @@ def test_the_key_of_a_stream_becomes_the_key_of_a_bolt(payments, keyed, totals, 
     assert {key: total for key, total, _ in emitted} == totals
     assert Counter(row[2] for row in emitted) == {fields: 4}
     assert not any("key" in warning for warning in topology.warnings)
+
+
+def test_max_in_flight_of_to_applies_to_the_bolt(payments):
+    class Overlaps(StatefulBolt):
+        outputs = ("calls",)
+        calls = 0
+
+        async def execute(self, tup):
+            self.calls += 1
+            self.emit([self.calls])
+            await asyncio.sleep(1)
+            self.calls -= 1
+
+    payments.key_by("cents").to("overlaps", Overlaps(), max_in_flight=2)
+    assert max(complete_topology(payments.builder.create_topology(), burst=4).emitted("overlaps")) == (2,)
 
 
 def test_the_tuples_of_a_spout_reach_a_bolt_with_their_fields():
