@@ -43,8 +43,14 @@ class Drafts:
     def reset(self, draft: Draft) -> None:
         raise NotImplementedError
 
-    def write_back(self, draft: Draft) -> None:
+    def commit(self, draft: Draft) -> None:
         """Repeat the changes of a call in the table's current transaction."""
+        start = self.clock()
+        self.write_back(draft)
+        if not is_constant(draft.values[self.name]):
+            self.copy_s += self.clock() - start
+
+    def write_back(self, draft: Draft) -> None:
         raise NotImplementedError
 
 
@@ -88,15 +94,15 @@ class ValueDrafts(Drafts):
 
     def write_back(self, draft: Draft) -> None:
         value = draft.values[self.name]
-        start = self.clock()
         if self.name in draft.assigned or self.table.was_changed(value, draft.originals[self.name]):
             self.table.assign(None, value)
-        if not is_constant(value):
-            self.copy_s += self.clock() - start
 
 
 class CollectionDrafts(Drafts):
-    """For lists and maps, whose rows are modified in place. It also acts as the table of the views that it opens."""
+    """For lists and maps. It also acts as the table of the views that it opens.
+
+    Rows are modified in place, but their items are not. So an original is a shallow copy, whose view copies the items.
+    """
 
     ttl_s = FOREVER  # an original has no expired entries
     shared_original: Any = None
@@ -105,11 +111,14 @@ class CollectionDrafts(Drafts):
         if self.shared_original is not None:
             return self.shared_original
         start = self.clock()
-        original = self.table.read(None).copy()
+        original = self.shallow_copy(self.table.read(None))
         self.copy_s += self.clock() - start
         if self.is_shared and self.table.ttl_s == FOREVER:
             self.shared_original = original
         return original
+
+    def shallow_copy(self, view: Any) -> Any:
+        raise NotImplementedError
 
     def forget_shared(self) -> None:
         self.shared_original = None
@@ -126,6 +135,9 @@ class ListDrafts(CollectionDrafts):
     def maxlen(self) -> int | None:
         maxlen: int | None = self.table.maxlen
         return maxlen
+
+    def shallow_copy(self, view: ListView) -> list[Any]:
+        return view.row.copy()
 
     def open(self, original: Any) -> Any:
         table: Any = self
@@ -156,6 +168,10 @@ class ListDrafts(CollectionDrafts):
 class MapDrafts(CollectionDrafts):
     def count_expired(self, key: object) -> int:
         return 0
+
+    def shallow_copy(self, view: MapView) -> dict[Any, Any]:
+        has_expired_entries = self.table.count_expired(view.row_key) > 0
+        return {key: view.row[key] for key in view} if has_expired_entries else view.row.copy()
 
     def open(self, original: Any) -> Any:
         table: Any = self

@@ -276,7 +276,7 @@ class KeyedCalls(StatefulCalls):
         """Make the changes of a call in the current transaction. Returns the error if one of them is refused."""
         try:
             for name in call.draft.values:
-                self.drafts[name].write_back(call.draft)
+                self.drafts[name].commit(call.draft)
             for action in call.actions:
                 action()
             for emit in call.ops:

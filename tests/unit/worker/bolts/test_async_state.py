@@ -264,6 +264,28 @@ def test_only_a_broadcast_may_change_shared_state():
         run(Priced(), [("thief", 0)])
 
 
+class Turn:
+    def __reduce__(self):
+        WORLD.copies += 1
+        return Turn, ()
+
+
+def test_a_call_copies_only_the_items_that_it_reads():
+    class Appends(StatefulBolt):
+        outputs = ("copies",)
+        history = ListState()
+        by_time = MapState()
+
+        async def execute(self, tup):
+            self.emit([WORLD.copies])
+            self.history.append(Turn())
+            self.by_time[tup["at"]] = Turn()
+
+    WORLD.copies = 0
+    results = run(Appends(), [("ann", at) for at in range(50)], check_values=False)
+    assert results[-1][0] < 10 * 50
+
+
 def test_slow_copies_get_a_notice():
     clock = SimpleNamespace(now=0.0)
     drafts = make_drafts({"history": ListTable("history", Call("chat"), None, float("inf"), False)}, lambda: clock.now)
@@ -332,6 +354,25 @@ def test_a_hot_key_causes_back_pressure_and_is_named(cluster):
     statistics = running.statistics()
     assert WAITING_MAX <= statistics.components["rows"].emitted < 4 * WAITING_MAX
     assert "the key with the most waiting rows is 'hot'" in statistics.components["work"].held_up
+
+
+@SLOW
+def test_a_hot_key_whose_calls_sometimes_fail_causes_back_pressure_too(cluster):
+    class Flaky(StatefulBolt):
+        retry_delay_s = 0.05
+        calls = 0
+
+        async def execute(self, tup):
+            self.calls += 1
+            await asyncio.sleep(0.05)
+            if self.calls % 3 == 0:
+                raise ValueError("try again")
+
+    running = cluster.submit(job(Flaky(), [("hot", 0)] * 30_000).create_topology())
+    cluster.advance(3)
+    components = running.statistics().components
+    assert components["work"].acked > 20
+    assert components["rows"].emitted < 3 * WAITING_MAX
 
 
 @SLOW
