@@ -82,8 +82,9 @@ def run(arrivals, keys, status, seconds):
     with timed_cluster() as cluster:
         builder = StreamBuilder("prices", CONFIG)
         builder.source(timed_rows(arrivals, keys)).key_by("key").map_with_state(price)
-        cluster.submit(builder.create_topology())
+        running = cluster.submit(builder.create_topology())
         cluster.advance(seconds)
+        WORLD.dead_letters = running.statistics().dead_letters
     return WORLD.priced_at
 
 
@@ -115,3 +116,9 @@ def test_rows_that_always_get_a_500_do_not_slow_the_others():
     priced_at = run(arrivals, 5, lambda n: n % 100 == 7 and 500, 30)
     assert len(priced_at) == 1980
     assert max(at - arrivals[n] for n, at in priced_at.items()) < 5
+
+
+@pytest.mark.slow
+def test_a_key_whose_rows_get_several_permanent_statuses_does_not_fall_behind():
+    priced_at = run(trickle(30, 30), 3, lambda n: n % 3 == 0 and (404, 403, 410)[n // 3 % 3], 35)
+    assert (len(priced_at), WORLD.dead_letters) == (600, 300)
