@@ -5,8 +5,10 @@ from types import SimpleNamespace
 import pytest
 
 from kit.timed_rows import CONFIG, now, timed_cluster, timed_rows, trickle
+from rainband import Bolt, State, StatefulBolt, TopologyBuilder
 from rainband.patterns import Pattern
 from rainband.streams import StreamBuilder
+from rainband.streams.split_steps import ForwardGrouping
 from rainband.windows import Last, Sessions, Sliding, Tumbling
 
 WORLD = SimpleNamespace()
@@ -66,9 +68,51 @@ def test_a_rescaling_keeps_the_waiting_rows_in_order(cluster, keyed, before, aft
     WORLD.is_down = lambda event: 2 < now() < 15
     cluster.submit(job(before))
     cluster.advance(7)
-    cluster.submit(job(after), replace=True, wait_s=1)
+    running = cluster.submit(job(after), replace=True, wait_s=1)
     cluster.advance(30)
+    assert not keyless_notices(running)
     assert WORLD.seen == {f"shop{key}": list(range(key, 200, 10)) for key in range(10)}
+
+
+def keyless_notices(running):
+    return [record for record in running.errors() if "without their key" in record.error]
+
+
+class Keyed(StatefulBolt):
+    count = State(0)
+
+    def execute(self, tup):
+        self.count += 1
+        self.emit([tup["key"], tup["n"]][-len(self.outputs) :])
+
+
+class SplitOff(Bolt):
+    def execute(self, tup):
+        priced(tup["value"])
+
+
+def split_job(tasks, sends_keys):
+    """The bolts of a split stream. Release 0.6.0 sent no keys between them."""
+    keyed, split_off = Keyed(), SplitOff()
+    keyed.outputs = ("key", "value") if sends_keys else ("value",)
+    split_off._is_split_off = sends_keys
+    builder = TopologyBuilder("shop", CONFIG)
+    builder.set_spout("rows", timed_rows(trickle(10, 3), keys=10))
+    builder.set_bolt("keyed", keyed, tasks).fields_grouping("rows", ["key"])
+    builder.set_bolt("priced", split_off, tasks).custom_grouping("keyed", ForwardGrouping())
+    return builder.create_topology()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("sends_keys", [False, True], ids=["old plan", "new plan"])
+@pytest.mark.parametrize(("tasks", "may_reorder"), [(1, False), (2, False), (3, True)])
+def test_a_rescaling_reports_waiting_rows_that_have_no_key(cluster, sends_keys, tasks, may_reorder):
+    WORLD.is_down = lambda event: True
+    cluster.submit(split_job(2, sends_keys=False))
+    cluster.advance(4)
+    running = cluster.submit(split_job(tasks, sends_keys), replace=True, wait_s=1)
+    cluster.advance(2)
+    assert {notice.component for notice in keyless_notices(running)} == ({"priced"} if may_reorder else set())
 
 
 def keyed_rows(builder):
