@@ -36,7 +36,9 @@ def drain(
         names.update(progress.left)
         if not progress.is_early:
             request = Drain(progress.supervisor, "look")
-            if hung := sorted(names & progress.hung.keys()):
+            # A stopping supervisor ends with this command, so the other topologies must leave first.
+            leaving = set(progress.left).difference(progress.hung, progress.stuck)
+            if not leaving and (hung := sorted(names & progress.hung.keys())):
                 raise _cannot_start(progress, hung[0])
             moved = tuple([one for one in topologies if one.name in names])
             starting = any(one.status is TopologyStatus.REBALANCING for one in moved)

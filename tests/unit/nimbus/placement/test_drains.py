@@ -1,6 +1,7 @@
 """Drains of a cluster in virtual time, and what Nimbus remembers of them."""
 
 import os
+from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
@@ -14,8 +15,9 @@ from rainband.cluster.blobs import MemoryBlobs
 from rainband.cluster.memory_store import MemoryStore
 from rainband.errors import NotReached, Refused, StoreError
 from rainband.nimbus.core import NimbusCore
-from rainband.records.drains import Drain
+from rainband.records.drains import Drain, DrainProgress
 from rainband.records.requests import GetCluster, GetTopology, Rebalance, Submit, Upload
+from rainband.records.statistics import Topologies
 from rainband.sources import IterableSpout
 
 
@@ -178,6 +180,15 @@ def test_a_lost_host_cannot_give_up_its_state(cluster):
     with pytest.raises(Refused, match="state that only local-2 can send"):
         running.rebalance()
     assert running.statistics().diagnosis.text.startswith("Waiting for local-2, because")
+
+
+def test_a_hanging_start_ends_the_command_only_after_the_other_topologies_have_left():
+    hung = {"t": "on b, 'model' did not load"}
+    answers = [DrainProgress("a", left, hung=hung) for left in [("other", "t"), ("other", "t"), ("t",)]]
+    control = SimpleNamespace(call=lambda request: answers.pop(0) if isinstance(request, Drain) else Topologies(()))
+    with pytest.raises(NotReached, match="t has left a, but a worker cannot start: on b, 'model' did not load"):
+        drains.drain(control, Drain("a"), 20, now=lambda: 0.0, pause=lambda seconds: None)
+    assert not answers
 
 
 def test_a_wrong_name_gets_a_suggestion(cluster):
