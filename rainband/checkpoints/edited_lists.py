@@ -43,7 +43,9 @@ class EditedTable:
         """Apply the rows that consist of edits, and return the others."""
         others = []
         for saved in saved_rows:
-            if len(saved) > 1 and is_edited(saved[1]):
+            if isinstance(saved_rows, SalvagedRows) and saved_rows.error_in(saved[0]):
+                others.append(saved)  # the row will be left out, and its key may not even be hashable
+            elif len(saved) > 1 and is_edited(saved[1]):
                 key, (_, number, first_edit, edits), *changed_at = saved
                 rebuilt = self.lists.setdefault(number, RebuiltList())
                 rebuilt.apply(first_edit, edits, allows_gaps)

@@ -253,3 +253,15 @@ def test_keys_that_cannot_be_loaded_can_be_skipped(cluster, deploy, place):
     add(cluster, ("Account(7)", "1"), ("2", "2"))
     running = deploy(f"{ACCOUNT}; region: str", place, skip_unloadable=True)
     assert dict(running.scan("keep")) == {(2,): {"value": 2}}
+
+
+@pytest.mark.parametrize("change", [f"{ACCOUNT}; region: str", "class Other: pass"], ids=["a new field", "no class"])
+def test_the_key_of_a_long_list_that_cannot_be_loaded_is_refused_or_skipped(cluster, deploy, change):
+    deploy(ACCOUNT, "memory", KeepsItems)
+    add(cluster, ("Account(7)", "range(2000)"), ("Account(8)", "[1]"), ("2", "range(100)"))
+    for _ in range(9):
+        add(cluster, ("Account(7)", "[0]"))
+    with pytest.raises(Refused, match=r"'keep.value' cannot be loaded"):
+        deploy(change, "memory", KeepsItems)
+    running = deploy(change, "memory", KeepsItems, skip_unloadable=True)
+    assert dict(running.scan("keep")) == {(2,): {"value": list(range(100))}}
