@@ -63,6 +63,34 @@ def test_a_dead_letter_has_its_element():
     assert logged() == [("tea", 1), ("jam", timedelta(1))]
 
 
+def test_a_number_in_a_sum_of_durations_keeps_its_element():
+    with LocalCluster(virtual_clock=True, check_values="sample") as cluster:
+        rows = [("tea", timedelta(1))]
+        cluster.submit(build(rows)).wait_drained(60)
+        running = cluster.submit(build([*rows, ("jam", timedelta(1)), ("tea", 0)]), replace=True)
+        running.wait_drained(60)
+        (letter,) = running.dead_letters().letters
+    assert letter.values["value"] == {"item": "tea", "cents": 0}
+
+
+def test_rows_that_fail_for_the_fields_of_a_sink_can_be_replayed_after_a_fix():
+    def with_three_fields(*functions):
+        builder = StreamBuilder("totals", parallelism=1)
+        rows = builder.source(IterableSpout([("tea", 1), ("tea", 2)], outputs=["item", "cents"]), name="rows")
+        totals = total_of(rows.key_by("item", name="keys"))
+        for function in functions:
+            totals = totals.map(function)
+        totals.to("log", Log(), fields=["item", "cents", "currency"])
+        return builder.create_topology()
+
+    with LocalCluster(virtual_clock=True, check_values="sample", raise_errors=False) as cluster:
+        cluster.submit(with_three_fields()).wait_drained(60)
+        running = cluster.submit(with_three_fields(lambda total: (*total, "EUR")), replace=True)
+        running.replay_dead_letters()
+        running.wait_drained(60)
+    assert logged() == [("tea", 1, "EUR"), ("tea", 3, "EUR")]
+
+
 def test_a_local_run_takes_the_shortcuts():
     with LocalCluster(virtual_clock=True, check_values="sample") as cluster:
         running = cluster.submit(build([("tea", 1)] * 50))
