@@ -28,7 +28,7 @@ SLOTS = 3
 
 
 class Town(Arena):
-    """Nimbus on host 1, supervisors on hosts 1, 2 and 3, started as in docs/reference/operations/clusters.md."""
+    """Nimbus on host 1, supervisors on hosts 1, 2 and 3, started as in docs/operate/cluster.md."""
 
     def __init__(self, directory: Path, hosts: Hosts) -> None:
         self.hosts = hosts
