@@ -3,6 +3,9 @@
 `Recovery` wraps the callbacks of the task, so a hook runs on the same thread or asyncio loop as they do, and a task
 without hooks pays nothing. While a hook keeps raising, the wrapper raises a planned `RetryLater` instead of making the
 call. Every processor already handles that: the task pauses, its rows keep their order, and no try is counted.
+
+Hooks run at most once a second, and calls go on in between, so that bad rows do not slow down good ones. Such a call
+may fail only because an earlier error has broken the connection, so it is never the last try of its row.
 """
 
 from __future__ import annotations
@@ -16,7 +19,7 @@ from math import inf
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
-from rainband.error_kinds import ErrorKind, kind_of, outage_kind_of
+from rainband.error_kinds import REPAIRED_AT, ErrorKind, kind_of, outage_kind_of
 from rainband.errors import FailTuple, RetryLater, describe_error
 from rainband.topology.components import MailboxBolt, StatefulBolt
 from rainband.topology.failure_hooks import NAME, STEP_HOOKS, Hook, failure_hooks
@@ -50,6 +53,8 @@ class Recovery:
         self.policy = RetryPolicy.of(self.bolt)
         self.hooks = failure_hooks(self.bolt)
         self.pending: list[tuple[Hook, Exception]] = []  # not a dict, since a hook may be unhashable
+        self.suspects: frozenset[type] = frozenset()  # the classes of errors that may have broken the connection
+        self.harmless: frozenset[type] = frozenset()  # those after which a call has succeeded without the hooks
         self.due_at = -inf
         self.failures = 0  # of the hooks, in a row
         self.outage = ""
@@ -59,11 +64,15 @@ class Recovery:
         """Call `callback`, after the hooks if they are due. Raises RetryLater while they fail."""
         if self.pending:
             self.recover()
+        suspects = self.suspects
         try:
-            return callback(*arguments)
+            result = callback(*arguments)
         except Exception as error:
-            self.note_failure(error)
+            self.note_failure(error, suspects)
             raise
+        if suspects:
+            self.note_harmless(suspects)
+        return result
 
     def recover(self) -> None:
         if self.clock() >= self.due_at:
@@ -88,8 +97,12 @@ class Recovery:
                 self.recover()
         return self.bolt.on_end()
 
-    def note_failure(self, error: BaseException) -> None:
-        """Schedule the hooks, unless the error only concerns a row or a rate limit."""
+    def note_harmless(self, suspects: frozenset[type]) -> None:
+        self.harmless |= suspects
+        self.suspects -= suspects
+
+    def note_failure(self, error: BaseException, suspects: frozenset[type] = frozenset()) -> None:
+        """Schedule the hooks, unless the error only concerns a row or a rate limit. `suspects` preceded its call."""
         hooks = vars(error).pop(STEP_HOOKS, self.hooks)
         if not isinstance(error, Exception) or isinstance(error, FailTuple):
             return
@@ -99,6 +112,10 @@ class Recovery:
         if kind_of(error, self.policy.gives_up_on, self.policy.waits_out) is not ErrorKind.BAD_ROW:
             others = [entry for entry in self.pending if entry[0] not in hooks]
             self.pending = [*others, *[(hook, error) for hook in hooks]]
+            if hooks:
+                self.suspects |= {type(error)} - self.harmless
+            if hooks and suspects:
+                vars(error)[REPAIRED_AT] = self.due_at
 
     @contextmanager
     def running_hooks(self) -> Iterator[None]:
@@ -117,6 +134,7 @@ class Recovery:
         else:
             self.failures = 0
             self.outage = ""
+            self.suspects = frozenset()
         finally:
             CURRENT_CALL.reset(token)
         doublings = min(max(0, self.failures - 1), 10)
@@ -165,12 +183,17 @@ class AsyncRecovery(Recovery):
     async def call(self, callback: Callable[..., Any], *arguments: Any) -> Any:
         if self.pending:
             await self.recover_async()
+        suspects = self.suspects
         self.open_calls += 1
         try:
-            return await _awaited(callback(*arguments))
+            result = await _awaited(callback(*arguments))
         except Exception as error:
-            self.note_failure(error)
+            self.note_failure(error, suspects)
             raise
+        else:
+            if suspects:
+                self.note_harmless(suspects)
+            return result
         finally:
             self.open_calls -= 1
             if not self.open_calls:

@@ -316,6 +316,39 @@ class Flushing(Connected, Bolt):
         server.use(self.connection, "tick")
 
 
+class Aborting(StatefulBolt):
+    """As in a database transaction, a bad row makes all later calls fail until a rollback."""
+
+    is_aborted = False
+
+    def execute(self, tup):
+        if self.is_aborted:
+            raise RuntimeError("the transaction is aborted")
+        if tup["n"] in (10, 15, 30):
+            self.is_aborted = True
+            raise ValueError("bad row")
+        server.rows.append(tup["n"])
+
+    def after_failure(self, error):
+        self.is_aborted = False
+
+
+class AsyncAborting(Aborting):
+    async def execute(self, tup):
+        super().execute(tup)
+
+
+@pytest.mark.parametrize(("kind", "max_retries"), [(Aborting, 5), (Aborting, 0), (AsyncAborting, 1)])
+def test_a_row_is_not_given_up_because_the_hook_was_not_due(cluster, kind, max_retries):
+    bolt = kind()
+    bolt.max_retries = max_retries
+    rows = IterableSpout([(n, n % 7) for n in range(60)], outputs=["n", "key"])
+    running = cluster.submit(job(rows, bolt))
+    running.wait_drained(60)
+    assert sorted(letter.values["n"] for letter in running.dead_letters().letters) == [10, 15, 30]
+    assert len(server.rows) == 57
+
+
 def test_a_failed_tick_calls_the_hook(cluster):
     cluster.submit(job(PushSource(outputs=["key"]), Flushing(), config={"topology.tick.tuple.freq.secs": 1}))
     cluster.advance(0.5)
