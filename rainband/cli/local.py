@@ -36,6 +36,7 @@ from rainband.cli.submit import (
     print_nothing,
     print_warnings,
     silence_user_code,
+    skip_unloadable_option,
     state_options,
     topology_settings,
 )
@@ -64,6 +65,7 @@ ONE_PROCESS = "the {workers} workers take turns in this process: add --processes
 @click.option("--state", metavar="DIR", help="Keep state and positions here, and resume from them next time.")
 @click.option("--bounded", is_flag=True, help="Read each source to its current end, commit nothing, and exit.")
 @state_options
+@skip_unloadable_option
 @requirements_options
 @options.secrets_option
 @options.settings_options
@@ -91,6 +93,7 @@ def local_command(
     for_s: float | None = None,
     storm: StormTarget | None = None,
     bounded: bool = False,
+    skip_unloadable: bool = False,
     built: Topology | None = None,
 ) -> int:
     """Run the topology NAME (default: topology) from FILE locally, until every spout has finished and nothing is
@@ -170,6 +173,7 @@ def local_command(
                 config=None if processes else FIXED_SIZE,
                 drop_state=drop_state,
                 rename_state=parse_renames(rename_state),
+                skip_unloadable=skip_unloadable,
             )
             if start:
                 note("; ".join([start, *repeats]))

@@ -127,6 +127,9 @@ def topology_settings(config_file: str | None, settings: tuple[str, ...], worker
 
 
 inactive_option = click.option("--inactive", is_flag=True, help="Leave the spouts paused until rainband activate.")
+skip_unloadable_option = click.option(
+    "--skip-unloadable", is_flag=True, help="Discard the stored values that the new code cannot load."
+)
 
 
 def announce_status(was: object, inactive: bool, name: str, report: Callable[[str], None]) -> None:
@@ -161,7 +164,7 @@ def state_options(command: Callable[..., Any]) -> Callable[..., Any]:
 @click.option("--verify-strict", is_flag=True, help="With --verify: exit with 6 if no row has reached the new bolts.")
 @inactive_option
 @state_options
-@click.option("--skip-unloadable", is_flag=True, help="Discard the stored values that the new code cannot load.")
+@skip_unloadable_option
 @click.option("--once", metavar="NAME", help="Drop, rename or skip state only in the first deploy with this name.")
 @requirements_options
 @options.wait_option
