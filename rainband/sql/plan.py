@@ -28,6 +28,7 @@ VIEW = "view"  # in the `meta` of the subquery that stands for a view, this has 
 # Columns that accompany every row through a branch.
 NUMBER = "__number"  # of the row in the input from which it stems
 WATERMARK = "__watermark"  # of that row; NULL if it does not come straight from a source with a watermark
+REPLAY_WATERMARK = -4 * END  # that of a replayed dead letter on its way into a stage
 TIME = "__time"  # the event time that it has as a tuple; NULL for that of its batch
 WEIGHT = "__weight"  # 1 adds the row, and -1 takes it back. `running/__init__.py` has its other meanings
 TRUNCATE = 0  # the weight of the row by which a source deletes all others
@@ -50,6 +51,7 @@ LAST = "__last"  # and here the last one
 DEADLINE = "__deadline"  # the row is late if the clock is already here
 IS_LATE = "__is_late"  # its own watermark was already there
 ORIGINS = "__origins"  # the rows of the input for which it stands, in case it is late
+REPLAYED = "__replayed"  # only pieces of replayed dead letters have this column
 GROUP = "__group"  # its key as one text, for stages that keep something per key
 LATEST_OF_GROUP = f"true QUALIFY {DUE} = max({DUE}) OVER (PARTITION BY {GROUP})"  # the condition of running totals
 SINCE, UNTIL = "__since", "__until"  # a release is for the results that are due after the one, up to the other

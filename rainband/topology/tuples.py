@@ -49,6 +49,7 @@ class Source:
         self.timed = timed
         self.wall = wall
         self.keeps_order = False  # with the tuples of other streams, on their way to another worker
+        self.is_replay = False  # its tuples come from a dead letter
         self.names: tuple[Any, ...] = (component, stream, task, fields, number, timed)  # pickled once for all tuples
         # Names in user code are interned. If these are too, a look-up compares no characters.
         self.first: object = interned(fields[0]) if fields else CLOSED

@@ -21,6 +21,7 @@ from rainband.sql.plan import (
     NUMBER,
     ORIGINS,
     RELEASED,
+    REPLAY_WATERMARK,
     SINCE,
     TIME,
     UNTIL,
@@ -245,7 +246,8 @@ class Relation:
         places = ", ".join([str(place + 1) for place in range(len(names) + len(items))])
         items += [f"{sql} AS {quote(name)}" for name, sql in partials.items()]
         # Finite input is never silent, so it is known here which of its rows will be needed for letters.
-        only = f" FILTER ({is_late} OR {deadline} IS NULL)" if self.ends else ""
+        is_needed = f"{is_late} OR {deadline} IS NULL OR {WATERMARK} = {REPLAY_WATERMARK}"
+        only = f" FILTER ({is_needed})" if self.ends else ""
         origins = f"coalesce(list({NUMBER}){only}, []) AS {ORIGINS}"
         return self._around(f"SELECT {listed(names, *items, origins)} FROM", f"GROUP BY {places}")
 

@@ -12,8 +12,9 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from rainband import MapState, Operator, State, StatefulBolt, TopologyContext, Tuple
+from rainband.error_kinds import REPLAYED_TOO_LATE
 from rainband.sql.database import Connection, connect
-from rainband.sql.plan import DEADLINE, DUE, END, INPUT, LAST, ORIGINS, SECOND, Holding
+from rainband.sql.plan import DEADLINE, DUE, END, INPUT, LAST, ORIGINS, REPLAYED, SECOND, Holding
 from rainband.sql.running.bad_rows import ROW_ERRORS
 from rainband.sql.running.streams import MISSED, MISSED_FIELDS, PIECE, RELEASE, visible
 from rainband.sql.running.tables import Arrow, combined, filtered, from_bytes, to_bytes, with_column
@@ -102,7 +103,10 @@ class HoldOperator(StageOperator):
         closed = self.closed
         is_late = self.late_among(table, closed)
         if is_late.any():
-            self._send_late(source, table.filter(is_late), closed)
+            if REPLAYED in table.column_names:
+                self._keep_as_dead_letters(source, table.filter(is_late))
+            else:
+                self._send_late(source, table.filter(is_late), closed)
             table = table.filter(~is_late)
         if len(table):
             self.keep(side, table.select([*self.holding.sides[side].columns, DUE, LAST]), closed)
@@ -202,6 +206,11 @@ class HoldOperator(StageOperator):
         if moments.max() > until:
             self.wake_at(int(moments[moments > until].min()))
         return filtered(table, (due <= until) & (last + linger > since))
+
+    def _keep_as_dead_letters(self, source: str, table: Arrow) -> None:
+        if ORIGINS in table.column_names:
+            for row in pc.list_flatten(table[ORIGINS]).to_pylist():
+                self.bolt.context.dead_letter([*row.values()], REPLAYED_TOO_LATE, fields=[*row], component=source)
 
     def _send_late(self, source: str, table: Arrow, closed: int) -> None:
         rows = pa.Table.from_struct_array(pc.list_flatten(table[ORIGINS])) if ORIGINS in table.column_names else table

@@ -26,6 +26,7 @@ from rainband.sql.running.decoding import TableDecoder, size_of
 from rainband.sql.running.fixed_tables import ReadsTables
 from rainband.sql.running.key_order import PartitionWatch
 from rainband.sql.running.repeated_hours import LocalTimeWatch
+from rainband.sql.running.replays import as_replayed
 from rainband.sql.running.streams import BATCH
 from rainband.sql.running.tables import Arrow, with_column
 from rainband.sql.wording import error_in_sql
@@ -340,7 +341,7 @@ class TableSource(Source):
     def decode_again(self, raw: Any, state: Any) -> Any:
         row, changes = self.inner.decode_again(raw, state), self.decoder.changes
         rows, errors = self.decoder.of_rows([changes.row(raw, lambda: state, row) if changes else row])
-        return errors[0] if errors else (rows, None)
+        return errors[0] if errors else (as_replayed(rows), None)
 
     def close(self) -> None:
         self.inner.close()

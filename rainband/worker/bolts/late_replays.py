@@ -13,6 +13,8 @@ from rainband.worker.bolts.task import BoltTask
 from rainband.worker.bolts.transactional import TransactionProcessor
 from rainband.worker.failures.outage import NO_KEY
 
+HAS_PASSED = "the watermark has passed their window or their place in the order. Export them with --json"
+
 
 class TooLate(Refused):
     """The watermark of a bolt has passed the row of a dead letter."""
@@ -27,7 +29,7 @@ def give_to_bolt_if_late(task: BoltTask, tups: list[Tuple], out_of_order: bool) 
     if not isinstance(processor, TransactionProcessor) or not any(is_late(processor, tup) for tup in tups):
         return False
     if processor.state.operator is not None:
-        raise TooLate("the watermark has passed their window or their place in the order. Export them with --json")
+        raise TooLate(HAS_PASSED)
     if not out_of_order:
         fix = "To process them now, pass --out-of-order, or out_of_order=True"
         raise TooLate(f"it takes its rows in order, and its watermark has passed them. {fix}")

@@ -9,12 +9,13 @@ from collections import deque
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from rainband.error_kinds import REPLAYED_TOO_LATE
 from rainband.errors import Refused, describe_error
 from rainband.records.letters import Replayed, ReplayLetters, ReplayProgress
 from rainband.topology.plan import PARTIAL_FIELDS
 from rainband.topology.streams import DEAD_LETTERS
 from rainband.topology.tuples import make_tuple
-from rainband.worker.bolts.late_replays import TooLate, give_to_bolt_if_late
+from rainband.worker.bolts.late_replays import HAS_PASSED, TooLate, give_to_bolt_if_late
 from rainband.worker.flow.spout_turns import time_of
 from rainband.worker.letters.fitting import input_for, row_for
 from rainband.worker.letters.kept import KeptLetter, decode_letter
@@ -34,16 +35,27 @@ REPLAYS_KEPT = 8
 class Replay:
     """`waiting` are tasks and ids of letters. `versions` are those of the tasks' stores after the last replayed one.
 
-    The letters of the tasks in `noted` have been added to `waiting`.
+    The letters of the tasks in `noted` have been added to `waiting`. Those in `returned` were replayed, turned out to
+    be late, and are stored again.
     """
 
     waiting: deque[tuple[int, str]] = field(default_factory=deque)
     noted: set[int] = field(default_factory=set)
+    returned: set[str] = field(default_factory=set)
     replayed: int = 0
     left: int = 0
     late: int = 0
     reasons: list[str] = field(default_factory=list)
     versions: dict[int, int] = field(default_factory=dict)
+
+    def leave(self, component: str, error: Exception) -> None:
+        """Count a letter that stays."""
+        self.left += 1
+        self.late += isinstance(error, TooLate)
+        why = str(error) if isinstance(error, TooLate) else describe_error(error).removeprefix("Refused: ")
+        reason = f"{component}: {why}"
+        if reason not in self.reasons and len(self.reasons) < REASONS_MAX:
+            self.reasons.append(reason)
 
 
 class LetterReplays:
@@ -58,6 +70,7 @@ class LetterReplays:
         if question.replay not in self.replays:
             self.replays = dict([*self.replays.items(), (question.replay, Replay())][-REPLAYS_KEPT:])
         replay, tasks = self.replays[question.replay], self.wiring.tasks
+        self.count_returned(replay)
         self.note_letters(replay, question.component)
         for _ in range(min(AT_ONCE, len(replay.waiting))):
             task, letter_id = replay.waiting[0]
@@ -71,6 +84,15 @@ class LetterReplays:
         done = Replayed(replay.replayed, replay.left, tuple(replay.reasons), replay.late)
         return ReplayProgress(question.token, done, len(replay.waiting), is_saved)
 
+    def count_returned(self, replay: Replay) -> None:
+        """Another worker may have replayed these letters, so only the sum of all workers' `replayed` has a meaning."""
+        for local_task in self.wiring.tasks.values():
+            letters = local_task.letters
+            while letters.returned:
+                replay.returned.add(letters.returned.pop())
+                replay.replayed -= 1
+                replay.leave(local_task.component, TooLate(HAS_PASSED))
+
     def note_letters(self, replay: Replay, component: str) -> None:
         """Note the letters of each task once, also if a rebalance brings it later. One that fails again is a new
         letter, and is not among them.
@@ -80,7 +102,7 @@ class LetterReplays:
             for task, local_task in self.wiring.tasks.items()
             if task not in replay.noted
             for letter_id, data in local_task.letters.kept[DEAD_LETTERS].items()
-            if not component or decode_letter(data).concerns(component)
+            if letter_id not in replay.returned and (not component or decode_letter(data).concerns(component))
         )
         replay.noted = set(self.wiring.tasks)
 
@@ -89,12 +111,7 @@ class LetterReplays:
         try:
             self.replay(local_task, kept, out_of_order)
         except Exception as error:  # also from user code
-            replay.left += 1
-            replay.late += isinstance(error, TooLate)
-            why = str(error) if isinstance(error, TooLate) else describe_error(error).removeprefix("Refused: ")
-            reason = f"{kept.component}: {why}"
-            if reason not in replay.reasons and len(replay.reasons) < REASONS_MAX:
-                replay.reasons.append(reason)
+            replay.leave(kept.component, error)
         else:
             if self.watermarks is None and local_task.task not in replay.versions:
                 self.warn_of_repeats(local_task)
@@ -115,6 +132,8 @@ class LetterReplays:
         """Raises if the letter cannot be replayed. Then it stays."""
         if kept.component != local_task.component:
             raise Refused("the topology no longer has this component")
+        if kept.reason == REPLAYED_TOO_LATE:  # a stage of SQL has stored the row, which is not its input
+            raise TooLate(HAS_PASSED)
         if not kept.is_whole:
             raise Refused("the values were too large to store, or could not be read or pickled")
         if not local_task.opened:
@@ -137,6 +156,7 @@ class LetterReplays:
             subscription, fields = input_for(letter, self.wiring.plan, local_task.component)
             number = self.wiring.stream_numbers[subscription.component, subscription.stream]
             source = self.wiring.source(number, self.wiring.plan.tasks[subscription.component][0])
+            source.is_replay = True
             time = ((kept.at if letter.time is None else letter.time),) * source.timed
             tups = [make_tuple((*row, *time), source, None) for row in rows_of(local_task, letter, fields)]
             if not give_to_bolt_if_late(bolt.runner, tups, out_of_order):

@@ -8,6 +8,7 @@ from collections.abc import Callable, Container, Iterable, Mapping
 from struct import Struct
 from typing import NamedTuple
 
+from rainband.error_kinds import REPLAYED_TOO_LATE
 from rainband.topology.streams import DEAD_LETTERS, LATE
 from rainband.worker.letters.kept import decode_letter, encode_letter, kept_form
 from rainband.worker.letters.letter import Letter
@@ -47,6 +48,7 @@ class LetterStore:
         self.late_by_s = 0.0
         self.kept: dict[str, OrderedDict[str, bytes]] = {DEAD_LETTERS: OrderedDict(), LATE: OrderedDict()}
         self.bytes = {DEAD_LETTERS: 0, LATE: 0}
+        self.returned: list[str] = []  # the ids of rows that a replay took, but that turned out to be late
         self.version = self.saved_version = self.awaited_version = 0
         self._unsaved: dict[str, bytes | None] = {}
         self._unconfirmed: dict[str, bytes | None] = {}
@@ -77,6 +79,8 @@ class LetterStore:
         )
         self._put(kind, letter_id, data)
         self._unsaved[letter_id] = data
+        if letter.reason.startswith(REPLAYED_TOO_LATE):
+            self.returned.append(letter_id)
         self.version += 1
         self._make_room(kind, keeping.bytes_max)
         return letter_id, data

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from kit import careless
 from kit.careless import Counting, Delaying, Feed, Joining, Plain, Rows, Store, Windows
-from rainband import LocalCluster, Refused, TopologyBuilder, UsageError, WindowedBolt
+from rainband import LocalCluster, Operator, Refused, StatefulBolt, TopologyBuilder, UsageError, WindowedBolt
 from rainband.cli import main, options
 from rainband.cli.dead_letters import advice_for_all, lines
 from rainband.cli.stopped_line import StoppedLine
@@ -277,6 +277,30 @@ def test_only_letters_whose_windows_have_closed_stay(cluster, window, late):
     assert (done.replayed, done.late, running.statistics().late) == (3 - len(late), len(late), 0)
     assert [letter.values["id"] for letter in running.dead_letters().letters] == late
     assert sorted({*Feed.results()}) == [n for n in range(6) if n not in late]
+
+
+class ByTenSeconds(Operator):
+    def receive(self, tup):
+        if (tup.time // 10 + 1) * 10 <= self.scope.clock:
+            self.scope.send_late(tup, "its period has ended")
+        else:
+            self.bolt.forward(tup)
+
+
+class Periods(careless.Careless, StatefulBolt, operator=ByTenSeconds):
+    gives_up_on = (ValueError,)
+    lateness_s = 0
+
+
+def test_a_letter_that_an_operator_finds_late_stays(cluster):
+    rows = [[n, "ann", "", at] for n, at in enumerate([0.0, 1.0, 30.0, 32.0, 35.0])]
+    cluster.submit(live_job(Periods([1, 3]), rows))
+    cluster.advance(2)
+    running = cluster.submit(live_job(Periods([]), rows), replace=True)
+    for replayed in 1, 0:
+        done = running.replay_dead_letters()
+        assert (done.replayed, done.left, done.late, running.statistics().late) == (replayed, 1, 1, 0)
+        assert [letter.values["id"] for letter in running.dead_letters().letters] == [1]
 
 
 def test_a_subscriber_gets_the_letters_instead_also_of_rows_that_cannot_be_sent(cluster):
