@@ -21,12 +21,7 @@ from benchmarks.scaling import WORKERS
 TEMPLATE = Path(__file__).with_name("page.md")
 OPTIONAL = re.compile(r"<!-- if (\S+) -->\n(.*?)<!-- end -->\n", re.DOTALL)
 PLACEHOLDER = re.compile(r"\{([^{}]+)\}")
-README_TABLE = """With Python objects as state, and overlapping windows (lower is better):
-
-| CPU µs per row | dataclass | `Counter` | sliding sum | mean of last 100 |
-|---|---|---|---|---|
-"""
-README_METHOD = "Measured on two shared cores."  # follows that table
+README_VERSION = re.compile(r"(?<=Measured with rainband )\S+")
 README_STEADY = re.compile(r"(\| median delay, share of a core \|.*\n\|-.*\n)(?:\|.*\n)+")
 README_STEADY_FORMS = {
     "stream": "**rainband**, exactly once",
@@ -58,19 +53,11 @@ def page(template: str, results: Mapping[str, Any]) -> str:
 
 
 def readme(text: str, results: Mapping[str, Any]) -> str:
-    """The README, with the tables of steady rates and of ordinary Python once those have been measured."""
-    if "steady" in results:
-        text = README_STEADY.sub(lambda table: table[1] + steady_rows(results["steady"]["forms"]), text)
-    if "ordinary" not in results:
+    """The README, with the table of steady rates and the version that it was measured with."""
+    if "steady" not in results:
         return text
-    costs, rows = results["ordinary"], []
-    for engine, label in {"rainband": "**rainband**", "bytewax": "bytewax", "quix": "Quix Streams"}.items():
-        cells = {job: number(costs[job][engine]) for job in ("dataclass", "counter", "sliding", "last-mean")}
-        if engine == "rainband":
-            cells["counter"] += f" ({number(costs['counter-in-place'][engine])} in place)"
-        rows.append(f"| {label} | {' | '.join(cells.values())} |")
-    before, after = text.split(README_METHOD)
-    return before.partition(README_TABLE)[0] + README_TABLE + "\n".join(rows) + "\n\n" + README_METHOD + after
+    text = README_STEADY.sub(lambda table: table[1] + steady_rows(results["steady"]["forms"]), text)
+    return README_VERSION.sub(results["runs"]["steady"]["rainband"], text)
 
 
 def steady_rows(forms: Mapping[str, Any]) -> str:

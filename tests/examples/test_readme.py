@@ -20,12 +20,9 @@ def test_the_readme_prints_what_it_shows(tmp_path):
     Reader(tmp_path).follow(README)
 
 
-def test_the_tables_of_speed_have_the_stored_results():
+def test_the_table_of_speed_has_the_stored_results():
     results = json.loads((ROOT / "docs" / "benchmarks" / "results.json").read_text())
-    engines = ("classes", "streams", "sql", "pathway", "bytewax")
-    cpu_ns = [results["everyday"][job][engine] for engine in engines for job in ("words", "sum", "window")]
-    backlog = README.partition("| thousands of rows")[2].partition("\n\n")[0]
-    assert re.findall(r"(?<=\| )[\d,]+(?= \|)", backlog) == [f"{round(1e6 / cell):,}" for cell in cpu_ns]
+    assert f"Measured with rainband {results['runs']['steady']['rainband']} " in README
 
     cells = []
     for form in ("stream", "quix-exactly-once", "stream-at-least-once", "quix", "bytewax", "pathway"):

@@ -64,6 +64,12 @@ def test_the_readme_shows_the_stored_results() -> None:
     assert readme(stored, json.loads(RESULTS.read_text())) == stored
 
 
+def test_the_readme_names_the_version_that_was_measured() -> None:
+    results = json.loads(RESULTS.read_text())
+    results["runs"]["steady"]["rainband"] = "9.8.7"
+    assert "Measured with rainband 9.8.7 on" in readme(report.README.read_text(), results)
+
+
 def test_charts_are_well_formed() -> None:
     drawing = bar_chart("a < b", "per s", [Bar("x & y", 5.0, 1.0, 9.0, True), Bar("none", 0.0, 0.0, 0.0, False)])
     ElementTree.fromstring(drawing)
