@@ -1,4 +1,4 @@
-"""Joins of two streams, and of a stream with a table. They use only the public API of stateful bolts."""
+"""Joins of two streams, and of a stream with a table. They are built on stateful bolts."""
 
 from rainband.joins.bolt import JoinBolt
 from rainband.joins.latest import LatestBolt

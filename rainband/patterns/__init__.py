@@ -1,4 +1,4 @@
-"""Detect sequences of events per key, in event time. Built entirely on the public API of stateful bolts.
+"""Detect sequences of events per key, in event time. Built on stateful bolts.
 
 `pattern.py` is what users write, `attempts.py` decides what an element does to an attempt, and `operator.py` keeps the
 attempts of each key.

@@ -1,4 +1,4 @@
-"""Event-time windows, built entirely on the public API of stateful bolts.
+"""Event-time windows, built on stateful bolts.
 
 `kinds` decides which windows a tuple belongs to. `operator` keeps a record for each window, and closes it at its end.
 """

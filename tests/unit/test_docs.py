@@ -27,6 +27,7 @@ GENERATED = {ROOT / "docs" / "reference" / f"{name}.md" for name in ("api", "com
 GENERATED |= set((ROOT / "docs" / "reference" / "api").glob("*.md"))
 PAGES = [ROOT / "README.md", *sorted(set((ROOT / "docs").rglob("*.md")) - GENERATED)]
 REFERENCE = [page for page in PAGES if page.is_relative_to(ROOT / "docs" / "reference")]
+REFERENCE_WORDS_MAX = 95_000  # without the generated pages
 BLOCK = re.compile(r"^```(\w*)[^\n]*\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 INLINE = re.compile(r"`(rainband [^`\n]+)`")
 LINK = re.compile(r"\]\((?!https?:)([^)#\s]*)#?([^)\s]*)\)")
@@ -155,6 +156,10 @@ def test_links_lead_somewhere(page: Path) -> None:
         if anchor:
             headings = re.findall(r"^#+ (.*)", target.read_text().lower(), re.MULTILINE)
             assert anchor in [re.sub(r"[^\w -]", "", heading).replace(" ", "-") for heading in headings], path
+
+
+def test_the_handwritten_reference_is_short() -> None:
+    assert sum(len(page.read_text().split()) for page in REFERENCE) <= REFERENCE_WORDS_MAX
 
 
 def test_the_index_names_every_page() -> None:

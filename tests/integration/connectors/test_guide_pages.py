@@ -19,14 +19,14 @@ from rainband import LocalCluster
 from rainband.connections.addresses import Address, Server
 from rainband.connections.nats import NATS, NatsConnection
 
-TESTED_WITH_THE_STORES = {"clickhouse"}
+TESTED_ELSEWHERE = {"clickhouse", "conversation"}  # in tests/stores, and tests/integration/test_models.py
 
 running = contextmanager(serving)
 long = pytest.mark.skipif(not os.environ.get("RAINBAND_LONG"), reason="set RAINBAND_LONG=1")
 
 
 def test_each_page_that_needs_a_server_has_a_test():
-    pages = {page.stem for page in GUIDE if needs_a_server(page)} - TESTED_WITH_THE_STORES
+    pages = {page.stem for page in GUIDE if needs_a_server(page)} - TESTED_ELSEWHERE
     assert {f"test_{name.replace('-', '_')}" for name in pages} <= globals().keys()
 
 
