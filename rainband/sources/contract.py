@@ -172,6 +172,11 @@ class Source:
     context: SourceContext
     """The context that was passed to `start`."""
     _captures_changes = False  # it emits the rows of a table once, and then only those that change
+    _keeps_backlog = True  # records wait at their server for as long as it takes to deploy code that decodes them
+
+    def _topic_of(self, partition: str) -> str:
+        """A name that the partitions with the same producers share. Their records stop decoding together."""
+        return ""
 
     def _describe_start(self) -> str:
         """Where it begins without a position, in the terms of `checkpoints.source_changes`."""

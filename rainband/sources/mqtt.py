@@ -81,6 +81,7 @@ class MqttSource(MessageSource):
     METADATA: ClassVar[Metadata] = {name: attrgetter(name) for name in ("topic", "qos", "retain")}
     blocking = True
     replays = False
+    _keeps_backlog = False  # brokers drop messages of QoS 0, and others beyond a short queue
     delivery_guarantee = "each message of QoS 1 or 2 counts at least once, as long as the broker keeps the session"
 
     def reads_from(self) -> dict[str, str | list[str]]:

@@ -85,6 +85,9 @@ class RedisSource(MessageSource):
             return start_text((order(self.begin)[0] + 1) / 1000)
         return self.begin
 
+    def _topic_of(self, partition: str) -> str:
+        return partition
+
     def reads_from(self) -> dict[str, str | list[str]]:
         return {**self.address.place(), "stream": self.streams}
 

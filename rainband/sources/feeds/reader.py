@@ -46,6 +46,7 @@ class FeedSource(MessageSource):
     `not_before` is when the next may begin."""
 
     blocking = True
+    _keeps_backlog = False
     name = ""
     failure: Exception | None = None
     not_before = -inf

@@ -71,6 +71,9 @@ class KafkaSource(Source):
     def _describe_start(self) -> str:
         return start_text(self.wanted.start)
 
+    def _topic_of(self, partition: str) -> str:
+        return topic_and_number(partition)[0]
+
     def stop_at_end(self) -> None:
         self.ends = self.is_bounded = True
 

@@ -13,6 +13,7 @@ from itertools import combinations
 from typing import Any, ClassVar
 
 from rainband import EventTime, UsageError
+from rainband.checkpoints.source_changes import start_text
 from rainband.connections.addresses import Address, checked_names
 from rainband.connections.nats import NATS, is_valid_subject
 from rainband.formats import Format, Json
@@ -79,6 +80,12 @@ class NatsSource(MessageSource):
         "headers": lambda delivery: dict(delivery.message.headers or {}),
     }
     blocking = True
+
+    def _describe_start(self) -> str:
+        return start_text(self.begin)
+
+    def _topic_of(self, partition: str) -> str:
+        return partition
 
     def reads_from(self) -> dict[str, str | list[str]]:
         return {**self.address.place(), "stream": self.stream, "subject": self.subjects}

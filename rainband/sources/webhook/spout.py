@@ -75,6 +75,7 @@ class WebhookSource(MessageSource):
 
     METADATA: ClassVar[Metadata] = {name: attrgetter(name) for name in ("headers", "query", "timestamp")}
     replays = False
+    _keeps_backlog = False  # a sender either gives up, or repeats its bad request instead of sending a good one
     delivery_guarantee = "each row counts at least once, if its sender repeats a request until the response is 2xx"
 
     def reads_from(self) -> dict[str, str]:

@@ -20,7 +20,7 @@ from rainband.sources import Block, Reader, Source, SourceContext, SourceSpout
 from rainband.sources.contract import opened, wakeup_of
 from rainband.sql.connectors import is_debezium, model_of, own_option, poll_ms
 from rainband.sql.database import Function
-from rainband.sql.plan import END, LARGEST_VALUE, SECOND, TIME, WATERMARK, Table
+from rainband.sql.plan import END, LARGEST_VALUE, SECOND, TIME, TRUNCATE, WATERMARK, WEIGHT, Table
 from rainband.sql.running.batching import BatchTimer, no_later_than, stop_collecting
 from rainband.sql.running.decoding import TableDecoder, size_of
 from rainband.sql.running.fixed_tables import ReadsTables
@@ -157,12 +157,14 @@ class TableReader(Reader):
             raw=raws.__getitem__,
             state=states.__getitem__,
             more_rows=max(0, len(table) - 1),
-            proves_decoding=has_good_rows and self._has_good_record(bad),
+            proves_decoding=has_good_rows and self._has_good_record(table, bad),
             is_inconclusive=lambda at: at < len(bad) and _is_inconclusive(*bad[at][:2]),
         )
 
-    def _has_good_record(self, bad: Sequence[tuple[Block, int, Exception]]) -> bool:
+    def _has_good_record(self, rows: Arrow, bad: Sequence[tuple[Block, int, Exception]]) -> bool:
         """Whether a record was decoded that is more than a deletion."""
+        if self.table.replaces and pc.max(rows[WEIGHT]).as_py() <= TRUNCATE:
+            return False
         failed = {(id(block), index) for block, index, _ in bad}
         places = ((block, index) for block in self.blocks for index in range(len(block)))
         return any((id(block), index) not in failed and not _is_inconclusive(block, index) for block, index in places)
@@ -204,7 +206,7 @@ class TableSource(Source):
         self.rows = self.size = 0  # that the current call of the spout has worked on
         self.was_full = False  # the last batch
         self.inner: Source = table.spout.source_to_read()
-        for name in ("ends", "follow_s", "blocking", "sequential", "replays", "delivery_guarantee"):
+        for name in ("ends", "follow_s", "blocking", "sequential", "replays", "delivery_guarantee", "_keeps_backlog"):
             setattr(self, name, getattr(self.inner, name))
 
     def reads_from(self) -> Mapping[str, str | Sequence[str]]:
@@ -213,6 +215,9 @@ class TableSource(Source):
 
     def _describe_start(self) -> str:
         return self.inner._describe_start()
+
+    def _topic_of(self, partition: str) -> str:
+        return self.inner._topic_of(partition)
 
     def renamed(self, positions: Mapping[str, Any]) -> Mapping[str, str]:
         return self.inner.renamed({name: position[0] for name, position in positions.items()})

@@ -4,10 +4,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from kit import queries
 from kit.reading import keeping, kept, read
 from rainband import LocalCluster, State, Tumbling, WindowedBolt
 from rainband.sources import Block, IterableSpout, Reader, Source, SourceSpout
-from rainband.sources.probation import BAD_RECORDS_MAX, LOOKED_AT_MAX, PASSED, Probation
+from rainband.sources.probation import BAD_RECORDS_MAX, LOOKED_AT_MAX, PASSED, BadRun, Probation
 
 SERVER = SimpleNamespace()
 DELETION = {"n": -1, "cents": 0, "amount": 0}
@@ -18,6 +19,9 @@ class Log(Source):
 
     def partitions(self):
         return list(SERVER.logs)
+
+    def _topic_of(self, partition):
+        return partition.rpartition("/")[0]
 
     def open(self, partition, position):
         return LogReader(self, SERVER.logs[partition], position or 0)
@@ -107,6 +111,58 @@ def test_a_good_row_in_any_partition_ends_the_wait_each_time(cluster, log):
         assert "holding its position" not in str(now.health)
 
 
+def test_a_healthy_topic_does_not_end_the_wait_of_another_one(cluster):
+    SERVER.logs["other/a"] = []
+    running = started(cluster)
+    for number in range(5):
+        append(cluster, records(100 + 50 * number, 150 + 50 * number, "amount"), "other/a")
+        append(cluster, records(5 + number, 6 + number))
+        if number == 2:
+            cluster.kill_worker("rows")
+            cluster.advance(8)
+    assert (running.statistics().dead_letters, len(kept(running))) == (100, 10)
+    assert "holding its position" in str(running.statistics().health)
+    running = cluster.submit(job("amount"), replace=True)
+    running.replay_dead_letters()
+    cluster.advance(3)
+    assert sorted(kept(running)) == [(n, n) for n in [*range(10), *range(100, 350)]]
+
+
+@pytest.mark.parametrize(("bad", "dead_letters"), [(50, 50), (2000, 10)])
+def test_after_a_deploy_a_healthy_topic_releases_only_a_short_run(cluster, bad, dead_letters):
+    SERVER.logs = {"a": [], "other/a": records(0, bad, "amount")}
+    running = started(cluster)
+    append(cluster, records(0, 5))
+    assert (running.statistics().dead_letters, len(kept(running))) == (dead_letters, 5)
+
+
+def test_a_source_without_a_backlog_dead_letters_what_a_deploy_would_lose(cluster, monkeypatch):
+    monkeypatch.setattr(Log, "_keeps_backlog", False)
+    running = started(cluster)
+    append(cluster, records(5, 305, "amount"))
+    assert running.statistics().dead_letters == 300
+
+
+@pytest.mark.slow
+def test_deletions_of_debezium_do_not_end_the_wait(cluster, tmp_path):
+    def inserts(start, end, field):
+        return [{"op": "c", "after": row} for row in records(start, end, field)]
+
+    columns = "n INT PRIMARY KEY, cents INT NOT NULL"
+    options = {"columns": columns, "delay_s": None, "format": "debezium", "follow": True}
+    script = queries.table(tmp_path, "a", inserts(0, 5, "cents"), **options)
+    running = cluster.submit(queries.topology_of(script + "FROM a"))
+    cluster.advance(3)
+    for start in 100, 300:
+        queries.append(tmp_path / "a.jsonl", [*inserts(start, start + 200, "amount"), {"op": "d", "before": {"n": 1}}])
+        cluster.advance(3)
+    assert running.statistics().dead_letters == 0
+    assert "holding its position" in str(running.statistics().health)
+    queries.append(tmp_path / "a.jsonl", inserts(5, 6, "cents"))
+    cluster.advance(3)
+    assert running.statistics().dead_letters == 400
+
+
 def test_deletions_do_not_end_the_wait(cluster):
     running = started(cluster)
     append(cluster, [*records(5, 200, "amount"), DELETION])
@@ -149,5 +205,5 @@ def test_a_bounded_input_with_a_bad_tail_finishes():
 
 def test_counts_of_earlier_releases_keep_their_meaning():
     assert PASSED == 11
-    assert not Probation(100, count=11).note_bad(100, ends=False)
-    assert Probation(100, count=10).note_bad(1, ends=False)
+    assert not Probation(100, count=11).note_bad(BadRun(), 100, can_wait=True)
+    assert Probation(100, count=10).note_bad(BadRun(), 1, can_wait=True)
