@@ -51,7 +51,7 @@ from rainband.records.checkpoints import Checkpoint, CheckpointSummary
 from rainband.records.deploys import GetVersions, Version, Versions
 from rainband.records.heartbeats import ErrorRecord, WorkerState
 from rainband.records.history import History, HistoryPoint
-from rainband.records.letters import Replayed, StoredLetters
+from rainband.records.letters import AskLetters, Replayed, StoredLetters
 from rainband.records.lineage import Lineage
 from rainband.records.placement import TopologyStatus
 from rainband.records.probes import Probe
@@ -97,6 +97,8 @@ from rainband.topology.probing import ProbeRun
 AFTER_WAIT_S = 30.0
 REBALANCE_S = 45.0  # longer than Nimbus waits for a savepoint, so that its reason arrives
 ANSWERS_S = 5.0
+GROUPED_PER_S = 5000  # dead letters, by a busy worker
+GROUPING_MAX_S = 40.0
 ERRORS_SHOWN = 3
 SHUTDOWN_POLL_S = 0.05
 PROBE_POLL_S = 0.2
@@ -508,7 +510,10 @@ class Running:
     def _letters(self, component: str | None) -> LetterClient:
         def ask(question: Question) -> dict[str, Answer]:
             self._pause(POLL_FIRST_S)
-            return self._ask_workers(question, ANSWERS_S)
+            timeout_s = ANSWERS_S
+            if isinstance(question, AskLetters) and question.by_error:
+                timeout_s += min(GROUPING_MAX_S, self.statistics().dead_letters / GROUPED_PER_S)
+            return self._ask_workers(question, timeout_s)
 
         return LetterClient(ask, self.summary, self.statistics, component or "")
 

@@ -63,6 +63,7 @@ from rainband.packaging.bundle import load_component
 from rainband.packaging.imports import import_set_up_modules
 from rainband.records.checkpoints import CheckpointPart
 from rainband.records.heartbeats import ErrorRecord, WorkerHeartbeat, WorkerState
+from rainband.records.letters import AskLetters
 from rainband.records.placement import Assignment
 from rainband.records.questions import AskProfile, AskStacks, SetLogLevel, StacksText
 from rainband.records.requests import Request, Response
@@ -327,6 +328,10 @@ class WorkerProcess:
                 deadline = now
                 if (answer := self.shell.worker.state_answers.resume(now, clock.now() - now)) is not None:
                     self.supervisor_link.send(answer)
+            if self.shell.worker.letter_answers.unfinished:
+                deadline = now
+                if (letters := self.shell.worker.letter_answers.resume(clock.now, clock.now() - now)) is not None:
+                    self.supervisor_link.send(letters)
             if now >= self.serve_at or deadline > now:
                 if self._serve(now, idle=deadline > now):
                     deadline = now  # a message may have brought work, such as a sink's batch to write
@@ -393,6 +398,8 @@ class WorkerProcess:
         elif isinstance(message, AskProfile):
             tasks = self.worker.wiring.tasks.values()
             self.profiler.begin(message, {id(local_task.instance): local_task.component for local_task in tasks})
+        elif isinstance(message, AskLetters) and message.by_error and self.worker.state is WorkerState.RUNNING:
+            self.worker.letter_answers.begin(message, self.worker.plan, self.worker.config["topology.tap.mask"], now)
         elif (answer := self.shell.obey(message, now)) is not None:
             self.supervisor_link.send(answer)
 

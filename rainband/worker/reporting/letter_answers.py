@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections import Counter, deque
+from collections.abc import Callable, Collection, Generator, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -18,12 +18,17 @@ from rainband.topology.tuples import Tuple
 from rainband.worker.letters.kept import KeptLetter, decode_letter
 from rainband.worker.reporting.letter_groups import LetterGroups
 from rainband.worker.reporting.mask import MASKED, Mask
+from rainband.worker.reporting.state_answers import SLICE_MAX_S, SLICE_S
 from rainband.worker.reporting.taps import showable
 from rainband.worker.tasks.local_task import LocalTask
 
 ANSWER_BYTES = 512 << 10  # the answers of all workers of a host share one heartbeat
 SHOWN_MAX = 100_000  # characters of one value
 KEPT_S = 60.0  # a listing, after its last page
+STEP_LETTERS = 200
+
+Steps = Iterator[LettersFound | None]
+"""Computes an answer, which it yields last. The worker may do other work whenever it yields None."""
 
 
 @dataclass
@@ -41,16 +46,33 @@ class LetterAnswers:
     def __init__(self, tasks: Mapping[int, LocalTask]) -> None:
         self.tasks = tasks
         self.listings: dict[tuple[str, str], Listing] = {}  # by kind and component
+        self.unfinished: deque[Steps] = deque()
 
     def answer(self, question: AskLetters, plan: Plan, masked: Collection[str], now: float) -> LettersFound:
         """The next page of letters. Only the first page counts them all."""
+        return next(filter(None, self._compute(question, plan, masked, now)))
+
+    def begin(self, question: AskLetters, plan: Plan, masked: Collection[str], now: float) -> None:
+        """Queue a question for `resume`. Grouping a full store takes seconds, which would stall the worker's rows."""
+        self.unfinished.append(self._compute(question, plan, masked, now))
+
+    def resume(self, clock: Callable[[], float], pass_s: float) -> LettersFound | None:
+        """Continue the oldest `unfinished` answer for about as long as the last pass took. Return it if it is ready."""
+        until = clock() + min(max(SLICE_S, pass_s), SLICE_MAX_S)
+        while (answer := next(self.unfinished[0])) is None:
+            if clock() >= until:
+                return None
+        self.unfinished.popleft()
+        return answer
+
+    def _compute(self, question: AskLetters, plan: Plan, masked: Collection[str], now: float) -> Steps:
         kind = LATE if question.late else DEAD_LETTERS
         stores = {task: local.letters.kept[kind] for task, local in self.tasks.items() if local.letters.kept[kind]}
         counts: Counter[str] = Counter()
         groups = LetterGroups() if question.by_error else None
         listing = self.listings.get((kind, question.component))
         if listing is None or not question.after or listing.tasks != self.tasks.keys():
-            ids, counts = sorted_ids(stores.values(), question.component, plan, groups)
+            ids, counts = yield from sorted_ids(stores.values(), question.component, plan, groups)
             listing = self.listings[kind, question.component] = Listing(ids, frozenset(self.tasks))
         listing.used_at = now
         letters: list[StoredLetter] = []
@@ -61,7 +83,9 @@ class LetterAnswers:
             for letter_id in newest_ids:
                 if room < ANSWER_BYTES // 2 or len(largest) >= GROUPS_MAX:
                     break
-                owner = next(task for task, store in stores.items() if letter_id in store)
+                owner = next((task for task, store in stores.items() if letter_id in store), None)
+                if owner is None:  # it was replayed or evicted during the count
+                    continue
                 examples.append(shown(decode_letter(stores[owner][letter_id]), owner, plan, masked))
                 room -= len(msgspec.msgpack.encode(examples[-1]))
             largest.append(msgspec.structs.replace(group, examples=tuple(examples)))
@@ -76,7 +100,7 @@ class LetterAnswers:
             letters.append(shown(decode_letter(stores[task][letter_id]), task, plan, masked))
             room -= len(msgspec.msgpack.encode(letters[-1]))
         kept = {} if question.after else dict(counts)
-        return LettersFound(question.token, tuple(letters), has_more, kept, question.newest, tuple(largest))
+        yield LettersFound(question.token, tuple(letters), has_more, kept, question.newest, tuple(largest))
 
     def forget_unused(self, now: float) -> None:
         """Free the memory of listings that have ended."""
@@ -85,18 +109,20 @@ class LetterAnswers:
 
 def sorted_ids(
     stores: Iterable[Mapping[str, bytes]], component: str, plan: Plan, groups: LetterGroups | None
-) -> tuple[list[str], Counter[str]]:
+) -> Generator[None, None, tuple[list[str], Counter[str]]]:
     """The ids of the letters of one component, or with '' of all, and their number by component. Fills `groups`."""
     ids = []
     counts: Counter[str] = Counter()
-    for store in stores:
-        for letter_id, data in store.items():
-            letter = decode_letter(data)
-            if not component or letter.concerns(component):
-                ids.append(letter_id)
-                counts[letter.component] += 1
-                if groups is not None:
-                    groups.add(letter, failed_in(letter, plan))
+    # The stores may change whenever this yields.
+    for number, data in enumerate([data for store in stores for data in store.values()], 1):
+        letter = decode_letter(data)
+        if not component or letter.concerns(component):
+            ids.append(letter.id)
+            counts[letter.component] += 1
+            if groups is not None:
+                groups.add(letter, failed_in(letter, plan))
+        if number % STEP_LETTERS == 0:
+            yield
     return sorted(ids), counts
 
 

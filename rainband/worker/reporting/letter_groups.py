@@ -11,6 +11,7 @@ from rainband.records.letters import EXAMPLES_MAX, GROUPS_MAX, LetterGroup
 from rainband.worker.letters.kept import KeptLetter
 
 COUNTED_MAX = 10 * GROUPS_MAX  # a group that is small here may be among the largest of the whole topology
+ZEROS = bytes.maketrans(b"123456789", b"0" * 9)
 
 
 class LetterGroups:
@@ -18,13 +19,14 @@ class LetterGroups:
 
     def __init__(self) -> None:
         self._ids: defaultdict[tuple[str, str], list[str]] = defaultdict(list)
-        self._patterns: dict[str, str] = {}  # most letters repeat an error word for word
+        self._patterns: dict[bytes, str] = {}  # most letters repeat an error, apart from its digits
 
     def add(self, letter: KeptLetter, component: str) -> None:
         error = letter.reason.removeprefix(f"{letter.origin}: ")
-        if error not in self._patterns:
-            self._patterns[error] = pattern_of(error)
-        self._ids[component, self._patterns[error]].append(letter.id)
+        shape = error.encode().translate(ZEROS)
+        if shape not in self._patterns:
+            self._patterns[shape] = pattern_of(error)
+        self._ids[component, self._patterns[shape]].append(letter.id)
 
     def largest(self) -> Iterator[tuple[LetterGroup, list[str]]]:
         """Yield the largest groups, each with the ids of its newest letters."""
