@@ -150,6 +150,8 @@ def with_rollback(finding: Finding, error: ErrorRecord, deploy: Deploy, now: Sta
     advice = f"Deploy a fix, or undo the deploy ({command})."
     if error.code == SERVICE:
         advice = f"{hint.advice} If the deploy is the cause, undo it ({command}).".strip()
+    elif 0 < finding.rows < MANY_ROWS:  # the previous version may never have met such a row
+        advice = f"So few rows may be bad by chance. If the deploy is the cause, undo it ({command})."
     hint = msgspec.structs.replace(hint, advice=advice)
     return msgspec.structs.replace(finding, text=text, cure=text_of(hint), hint=hint, rollback_to=deploy.rollback_to)
 

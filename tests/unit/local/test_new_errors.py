@@ -1,6 +1,7 @@
 """Errors that began with a deploy, the order of findings, and dead letters by error, in virtual time."""
 
 import asyncio
+import itertools
 
 import pydantic
 import pytest
@@ -11,6 +12,8 @@ from rainband.cli.deploy_checks import point_to_rollback
 from rainband.metrics import new_errors
 from rainband.metrics.causes import pattern_of
 from rainband.records.heartbeats import ErrorRecord
+from rainband.records.letters import AskLetters
+from rainband.worker.reporting import letter_answers
 
 
 class Order(pydantic.BaseModel):
@@ -116,6 +119,13 @@ def test_only_an_error_that_began_with_the_deploy_leads_to_a_rollback(cluster, h
     assert [other.rows < first.rows for other in others] == [True] * len(others)
 
 
+def test_a_single_bad_row_after_a_deploy_does_not_prove_it_wrong(cluster):
+    deploy(cluster, job())
+    running = deploy(cluster, job(bug=[81]))
+    [finding] = [finding for finding in running.statistics().health.findings if finding.rollback_to]
+    assert "may be bad by chance. If the deploy is the cause" in finding.cure
+
+
 def test_a_rollback_is_not_blamed_and_the_same_bug_is_new_again_after_it(cluster):
     deploy(cluster, job())
     running = deploy(cluster, job(ALWAYS), seconds=0.5)
@@ -183,3 +193,20 @@ def test_all_stored_dead_letters_are_counted_by_error_over_all_workers(cluster, 
     assert len(stored.letters) == 2
     assert [line.split()[:2] for line in lines(stored, "job", False)][-3:-1] == [["15", "price:"], ["3", "parse:"]]
     assert running.dead_letters().groups == ()
+
+
+def test_letters_are_grouped_in_slices_while_the_store_changes(cluster, monkeypatch):
+    monkeypatch.setattr(letter_answers, "STEP_LETTERS", 2)
+    deploy(cluster, job(ALWAYS, last=60), seconds=9)
+    [worker] = cluster.do(lambda engine: engine.running_workers())
+    answers = worker.letter_answers
+    clock = itertools.count().__next__  # each step uses up a slice
+    answers.begin(AskLetters("token", count=100, by_error=True), worker.plan, (), 0.0)
+    assert answers.resume(clock, 0.0) is None
+    [store] = [task.letters for task in worker.wiring.tasks.values() if task.component == "price"]
+    store.remove(max(store.kept[letter_answers.DEAD_LETTERS]))
+    *waiting, answer = [answers.resume(clock, 0.0) for _ in range(9)]
+    assert waiting == [None] * 8
+    assert [(group.count, len(group.examples)) for group in answer.groups] == [(15, 2), (3, 3)]
+    assert len(answer.letters) == 17
+    assert not answers.unfinished
