@@ -1,10 +1,12 @@
 """The form of each connector. Its fields are the arguments of its classes, so a new connector needs no code here.
 
-The options that a connector describes come first. The others are described in `wording` and `option_help`.
+The options that a connector describes come first. The others are described in `wording` and `option_help` or, for a
+connector of another package, by the docstring of its class.
 """
 
 from __future__ import annotations
 
+import inspect
 import re
 from collections.abc import Collection, Iterator
 from functools import cache
@@ -60,9 +62,10 @@ def connector_forms() -> dict[tuple[str, str], Form]:
         sink = connector.load("sink")
         if source := connector.load("spout") or (sink if connector.is_database else connector.load("table")):
             fields = _source_fields(name, source)
-            forms[name, "source"] = replace(form, kind="source", help=connector.description, fields=fields)
+            about = connector.description or "".join(_documented(source)[:1])
+            forms[name, "source"] = replace(form, kind="source", help=about, fields=fields)
         if sink:
-            about = connector.sink_description or connector.description
+            about = connector.sink_description or connector.description or "".join(_documented(sink)[:1])
             forms[name, "sink"] = replace(form, kind="sink", help=about, fields=_sink_fields(name, sink))
     return forms
 
@@ -146,17 +149,27 @@ def _worded(connector: str, option: str, field: Field, words: Option | None, is_
     words = words or (OF_FORMATS if field.when else OF_CONNECTORS.get(connector, {})).get(option)
     if words is None:
         shared = SHARED.get(option, Option(plain_label(option)))
-        words = Option(shared.label, shared.help or HELP.get(connector, {}).get(option, ""))
+        words = Option(shared.label, shared.help or HELP.get(connector, {}).get(option, field.help))
     field = replace(field, **OFFERED.get((connector, option), {}))
     return replace(field, name=OPTION + option, label=words.label, help=words.help, is_rare=is_rare)
 
 
 def _parameters(kind: type) -> Iterator[Field]:
+    sentences = _documented(kind)[1:]
     for name, parameter in arguments_of(kind).items():
         if name not in (*FROM_COLUMNS, "key"):
             default, is_required = parameter.default, parameter.default is parameter.empty
             shown = "" if is_required or default in (None, "", ()) else _shown(default)
-            yield Field(name, "", _kind_of(str(parameter.annotation)), placeholder=shown, is_required=is_required)
+            text = " ".join([sentence for sentence in sentences if re.search(rf"`{name}\b", sentence)][:2])
+            yield Field(name, "", _kind_of(str(parameter.annotation)), text, shown, is_required=is_required)
+
+
+def _documented(kind: type) -> list[str]:
+    """Return the sentences in the docstring of another package's class, up to its first example."""
+    if kind.__module__.startswith("rainband."):
+        return []
+    text = inspect.cleandoc(kind.__doc__ or "").partition(">>>")[0]
+    return re.split(r"(?<=\.) (?=[A-Z`\"])", " ".join(text.split()))
 
 
 def _shown(default: Any) -> str:

@@ -248,12 +248,12 @@ class PigeonSpout(SourceSpout):
         pass
 
 
-def test_a_new_connector_gets_its_form_from_its_signature_alone(monkeypatch):
+def test_a_new_connector_gets_its_form_from_its_signature_and_docstring(monkeypatch):
     monkeypatch.setattr("rainband.sources.PigeonSpout", PigeonSpout, raising=False)
     monkeypatch.setitem(BUILT_IN, "pigeon", Connector(spout="rainband.sources:PigeonSpout"))
     loft, birds, is_urgent, *_ = connector_forms.__wrapped__()["pigeon", "source"].fields
     assert (loft.label, loft.is_required, birds.kind, birds.placeholder) == ("Loft", True, "number", "3")
-    assert (is_urgent.kind, is_urgent.help) == ("flag", "")
+    assert (is_urgent.kind, is_urgent.help) == ("flag", "With `is_urgent`, they fly at night.")
 
 
 def test_each_built_in_form_has_a_description_and_no_help_is_unused():
