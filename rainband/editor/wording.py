@@ -83,6 +83,7 @@ OF_CONNECTORS = {
     "kafka": {
         "metadata": Option("Metadata", "Any of `key`, `headers`, `topic`, `partition`, `offset` and `timestamp`. "
                            "Add each as a column too."),
+        "end": Option("End at", "The source finishes before the first message from this time on."),
         "tombstones": Option("Read tombstones", "Their columns are NULL. In a keyed table, they delete the row."),
         "group": Option("Consumer group", "Offsets are committed to it, so that Kafka's own tools show the lag."),
         "settings": Option("Client settings", "librdkafka settings, such as `security.protocol=SASL_SSL`."),
