@@ -112,7 +112,12 @@ def build_wheel(package: Path) -> Path:
         if package.suffix == ".whl" and package.is_file():
             shutil.copy(package, scratch)
         else:
-            _uv(["build", "--quiet", "--wheel", "--out-dir", scratch, str(package)], (), package.parent)
+            # setuptools would leave a folder `build` in the package, whose stale files get into the next wheel.
+            settings = Path(scratch, "setuptools.cfg")
+            base = scratch.replace("%", "%%")
+            settings.write_text(f"[build]\nbuild_base = {base}/build\n[egg_info]\negg_base = {base}\n", "utf-8")
+            arguments = ["build", "--quiet", "--wheel", "--out-dir", scratch, str(package)]
+            _uv(arguments, (), package.parent, variables={"DIST_EXTRA_CONFIG": str(settings)})
         (wheel,) = Path(scratch).glob("*.whl")
         digest = hashlib.sha256()
         with zipfile.ZipFile(wheel) as archive:
@@ -203,14 +208,23 @@ def _limits() -> Iterator[list[str]]:
         yield ["--constraints", str(constraints), "--excludes", str(excludes)]
 
 
-def _uv(arguments: list[str], lines: Sequence[str], directory: Path, python: str = sys.executable) -> str:
+def _uv(
+    arguments: list[str],
+    lines: Sequence[str],
+    directory: Path,
+    python: str = sys.executable,
+    variables: Mapping[str, str] | None = None,
+) -> str:
     uv = find_uv()
     if uv is None:
         raise missing_extra("a topology with requirements", "uv", "requirements")
     argv = [uv, *arguments, "--python", python, "--no-python-downloads", "--color", "never"]
     text = "\n".join(lines)
+    env = {**os.environ, **(variables or {})}
     try:
-        done = subprocess.run(argv, input=text, cwd=directory, capture_output=True, encoding="utf-8", timeout=UV_S)
+        done = subprocess.run(
+            argv, input=text, cwd=directory, env=env, capture_output=True, encoding="utf-8", timeout=UV_S
+        )
     except subprocess.TimeoutExpired:
         raise Refused(f"installing the requirements took more than {UV_S} s", "Build wheels for them first") from None
     if done.returncode:

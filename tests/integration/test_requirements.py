@@ -18,7 +18,7 @@ from rainband.cli.requirements import list_requirements
 from rainband.errors import Refused, UsageError
 from rainband.packaging.requirements import read_header, read_requirements
 from rainband.supervisor.embedded import EmbeddedCluster
-from rainband.supervisor.environments import build, find_uv, packages_of, resolve
+from rainband.supervisor.environments import build, build_wheel, find_uv, packages_of, resolve
 
 JOB = """# /// script
 # dependencies = ["rainband", "greeting==1"]
@@ -238,6 +238,17 @@ def test_a_lock_reaches_an_explicit_index(tmp_path, served):
     packages = packages_of(build(resolve(listed.lines, project), tmp_path, tmp_path / "cache"))
     assert (packages / "greeting.py").read_text() == "TEXT = 'version 1'"
     assert (packages / "model.py").exists()
+
+
+@pytest.mark.usefixtures("offline")
+def test_setuptools_builds_the_same_wheel_again_and_leaves_no_files(tmp_path, monkeypatch):
+    pytest.importorskip("setuptools", minversion="70.1")
+    monkeypatch.setenv("UV_NO_BUILD_ISOLATION", "1")
+    write_project(project := tmp_path / "greeting", "greeting", [], "[tool.setuptools.packages.find]")
+    (project / "greeting").mkdir()
+    (project / "greeting" / "__init__.py").touch()
+    assert build_wheel(project) == build_wheel(project)
+    assert sorted(os.listdir(project)) == ["greeting", "pyproject.toml"]
 
 
 @pytest.mark.usefixtures("offline")
