@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from secrets import randbits
@@ -17,7 +17,7 @@ from rainband.client.savepoints import Adjustments, upload_start_savepoint
 from rainband.client.states import STATE_S
 from rainband.clock import SystemClock, VirtualClock
 from rainband.durations import Seconds, in_seconds
-from rainband.errors import TopologyNotFound, UsageError, did_you_mean
+from rainband.errors import NotReached, TopologyNotFound, UsageError, did_you_mean
 from rainband.local.drivers import Driver, ThreadDriver, VirtualDriver
 from rainband.local.engine import Engine, RunOptions, SubmittedTopology
 from rainband.local.last_rows import PATIENCE_S, finish_pushed_rows
@@ -412,7 +412,7 @@ class LocalRunning(Running):
     def state(self, component: str, *key: Any, timeout_s: Seconds = STATE_S) -> dict[str, Any]:
         """Return a bolt's state for `key`, by attribute, or `{}`. For a window, append its start to the key.
 
-        `timeout_s` works as in `Running.state`, and applies only with `processes=True`.
+        While workers restore their state, as after a deploy, this waits up to `timeout_s`.
         """
         if self._cluster.has_processes:
             return super().state(component, *key, timeout_s=in_seconds(timeout_s))
@@ -425,7 +425,17 @@ class LocalRunning(Running):
                 found |= find_state(worker.wiring.stateful.values(), component, key)
             return found
 
+        if (state := self._cluster.do(find)) or not self._is_restoring(topology_id):
+            return state
+        with suppress(NotReached):
+            self.wait_running(timeout_s)
         return self._cluster.do(find)
+
+    def _is_restoring(self, topology_id: str) -> bool:
+        if self._cluster.do(lambda engine: engine.running(topology_id)) or self.failure():
+            return False
+        checkpoints = self.statistics().checkpoints
+        return len(self.versions()) > 1 or (checkpoints is not None and checkpoints.completed > 0)
 
     def events(self) -> list[RecordedEvent]:
         """Everything recorded so far, in order."""

@@ -303,3 +303,14 @@ def test_waiting_rows_need_a_successor(deploy):
     running = deploy(with_branch("old", Broken()))
     assert_refused(running, deploy, with_branch("new", Plain()), "30 row.* are waiting in 'old'")
     assert len(deploy(with_branch("new", Plain()), rename_state={"old": "new"}).executed("new")) == 30
+
+
+def test_state_waits_until_the_workers_have_restored_it(cluster, deploy):
+    deploy(job(Add(), "aa"))
+    running = cluster.submit(job(Add(), "aa"), replace=True)
+    assert running.state("bolt", "a") == {"total": 2}
+    running.rollback()
+    assert running.state("bolt", "a") == {"total": 2}
+    cluster.advance(2)
+    cluster.kill_worker()
+    assert running.state("bolt", "a") == {"total": 2}
