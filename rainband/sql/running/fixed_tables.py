@@ -25,9 +25,8 @@ class ReadsTables:
         for table in self._connector_tables():
             if table.name != name:
                 continue
-            if table.replaces or isinstance(rows, Mapping):
-                what = "is an updating table, which rows cannot replace" if table.replaces else "needs a list of rows"
-                raise InvalidTopology(f"sources: '{name}' {what}", f"To read the real table, pass real=[{name!r}]")
+            if isinstance(rows, Mapping):
+                raise InvalidTopology(f"sources: '{name}' needs a list of rows", "Pass a dict for each row")
             kept = {option: value for option, value in table.options.items() if option in (*OWN_OPTIONS, "cache_s")}
             spout: Any = IterableSpout(rows, of=model_of(table.stored))
             # Like that connector, the spout gives Python values, and has no format or settings.

@@ -15,7 +15,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from math import inf
 from typing import TYPE_CHECKING, Any, cast
 
-from rainband import Batch, Bolt, FailTuple, Feed, Sink, TopologyContext, Tuple, UsageError, Wakeup
+from rainband import Batch, Bolt, FailTuple, Feed, InvalidTopology, Sink, TopologyContext, Tuple, UsageError, Wakeup
 from rainband.groupings.bucket_keys import bucket_key
 from rainband.sinks import SqlSink
 from rainband.sources import Block, Reader, Source, SourceContext, SourceSpout
@@ -25,6 +25,7 @@ from rainband.sql.connectors import own_option
 from rainband.sql.database import Function
 from rainband.sql.plan import KEPT_BITS, Table
 from rainband.sql.running.batching import BatchTimer, no_later_than
+from rainband.sql.running.fixed_tables import ReadsTables
 from rainband.sql.running.reading import BATCH_BYTES, TableSource
 from rainband.sql.running.streams import BATCH
 from rainband.sql.wording import error_in_sql
@@ -221,13 +222,20 @@ def _without_fetching(table: Table) -> Any:
     return source
 
 
-class TransactionSpout(SourceSpout):
+class TransactionSpout(ReadsTables, SourceSpout):
     """Emits a batch of a table, or a signal without rows, with the stream on which `ByTable` passes it on."""
 
     def __init__(self, tables: Mapping[str, Table], functions: Sequence[Function]) -> None:
         self.tables = tables
         self.functions = functions
         super().__init__(outputs=("stream", "arrow_rows"))
+
+    def _connector_tables(self) -> Iterable[Table]:
+        return self.tables.values()
+
+    def _replace_table(self, name: str, rows: Any) -> None:
+        problem = f"sources: rows cannot replace '{name}', because they belong to no transaction of its database"
+        raise InvalidTopology(problem, f"Test the script without SET consistency, or pass real=[{name!r}]")
 
     def make_source(self) -> TransactionSource:
         return TransactionSource(self.tables, self.functions)

@@ -167,3 +167,30 @@ def test_the_tables_of_a_query_are_refused_or_replaced():
         "items": [{"name": "tea", "kind": "drink"}],
     }
     assert run_topology(topology, tables).written() == [{"home": "de", "kind": "drink", "cents": 300}]
+
+
+CHANGES = """
+CREATE TABLE orders (id INT PRIMARY KEY, cents INT) WITH (%s);
+CREATE TABLE copy (id INT PRIMARY KEY, cents INT) WITH (connector = 'sql', url = 'postgresql://127.0.0.1:1/b');
+INSERT INTO copy SELECT id, cents FROM orders;
+"""
+CAPTURE = "connector = 'postgres-changes', url = 'postgresql://127.0.0.1:1/a'"
+DEBEZIUM = "connector = 'kafka', servers = '127.0.0.1:1', format = 'debezium', delete_if = {'op': 'delete'}"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("options", [CAPTURE, DEBEZIUM], ids=["capture", "debezium"])
+def test_rows_replace_an_updating_table(options):
+    rows = [{"id": 1, "cents": 5}, {"id": 2, "cents": 6}, {"id": 1, "cents": 7}, {"id": 2, "op": "delete"}]
+    written = run_topology(Query(CHANGES % options).topology(), {"orders": rows}).written()
+    last = {row["id"]: row for row in written}.values()
+    assert [(row["id"], row["cents"]) for row in last if "delete" not in row.values()] == [(1, 7)]
+
+
+@pytest.mark.slow
+def test_a_transactional_script_says_why_rows_cannot_replace_its_tables():
+    topology = Query("SET consistency = 'transaction';" + CHANGES % CAPTURE).topology()
+    with pytest.raises(InvalidTopology, match="the table 'orders' reads an external system"):
+        run_topology(topology)
+    with pytest.raises(InvalidTopology, match="without SET consistency"):
+        run_topology(topology, {"orders": []})
