@@ -108,9 +108,9 @@ class ConcurrentProcessor(Processor):
         in_flight = len(self.calls.open)
         if in_flight >= self.ahead or self.is_refused:
             return 0
-        if self.task.limiter.throttle is not None:
+        if (throttle := self.task.limiter.throttle) is not None:
             # A call that queues for a thread would begin later than the throttle thinks.
-            window = 1 if self.on_thread else self.task.limiter.throttle.call_rate.window
+            window = 1 if self.on_thread and throttle.is_pacing else throttle.call_rate.window
             if in_flight + 1 > window or self.task.paused_until > self.task.run_queue.now:
                 return 0
         if not self.batch_size or self.input.singles.left:

@@ -86,6 +86,11 @@ class Throttle:
     def ready_at(self) -> float:
         return max(self.next_at, self.refused_until)
 
+    @property
+    def is_pacing(self) -> bool:
+        """False if it only remains from planned waits that are over, such as those for `after_failure`."""
+        return self.limits is not None or self.reason != "" or len(self.waiting) > 0
+
     def begin(self, argument: Any, has_more: bool, now: float) -> None:
         """Put off the next call for as long as this one uses up the limit. Raises the error of the user's `cost`."""
         limits = self.limits
