@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property
 from math import inf
 from typing import Any
@@ -113,13 +113,6 @@ class AsofOperator(Operator):
             self.take(tup)  # it has missed some tuples, but the later ones must not get an older row
         else:
             scope.send_late(tup, f"the watermark is already at {scope.clock:.15g}")
-
-    def _is_late(self, tup: Tuple, watermark: float, stored: Callable[[str, Any], Any]) -> bool:
-        if tup.time >= watermark:
-            return False
-        if self.bolt._is_element(tup):
-            return True
-        return not self.bolt._is_deletion(tup) and bool(tup.time < stored("_row_at", -inf))
 
     def on_timer(self, at: float, name: Any) -> None:
         self.take(self.take_next())

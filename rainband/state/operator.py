@@ -109,6 +109,7 @@ class Operator:
 
     def _is_late(self, tup: Tuple, watermark: float, stored: Callable[[str, Any], Any]) -> bool:
         """Whether `receive` would call `send_late` at this watermark. A replay then leaves the dead letter in place.
+        Without this, `send_late` stores a replayed row as a new dead letter.
 
         It runs outside of a call, so it reads the state of the tuple's key with `stored(name, default)`.
         """
