@@ -16,9 +16,11 @@ PATTERNS = {"int": r"-?\d+", "float": r"-?\d+(\.\d+)?([eE][-+]?\d+)?", "bool": f
 
 def describe(option: Option) -> dict[str, object]:
     """Return what the chart checks of one setting's value."""
-    pattern = "|".join(map(re.escape, option.choices)) or PATTERNS.get(option.kind, "(?s:.*)")
+    # A choice that is a URL allows every value with its scheme.
+    choices = [re.sub("://.*", "://.*", re.escape(choice)) for choice in option.choices]
+    pattern = "|".join(choices) or PATTERNS.get(option.kind, "(?s:.*)")
     rule: dict[str, object] = {"pattern": f"^({pattern})$", "allowed": option.allowed()}
-    if option.default is None:
+    if option.allows_none:
         rule["optional"] = True
     if option.kind in ("int", "float"):
         rule |= {name: limit for name, limit in (("low", option.low), ("high", option.high)) if limit is not None}
