@@ -499,6 +499,21 @@ class MySqlChangesContract:
             with pytest.raises(UsageError, match=f"{said}.*{START_OVER}"):
                 catch_up(source)
 
+    def test_an_xa_transaction_from_before_the_first_start_is_a_gap(self, server):
+        server.run("CREATE TABLE other LIKE notes")
+        with server.connect() as session, session.cursor() as early:
+            for statement in "XA START 'e'", "INSERT INTO notes VALUES (2, 'b')", "XA END 'e'", "XA PREPARE 'e'":
+                early.execute(statement)
+            with self.following(server) as source:
+                server.run("XA START 'x'", "INSERT INTO other VALUES (5, 'x')", "XA END 'x'", "XA PREPARE 'x'")
+                catch_up(source)
+                position = source.reader.position
+            early.execute("XA COMMIT 'e'")
+        server.run("XA COMMIT 'x'")
+        with reading(spout_of(server), position) as source:
+            assert (catch_up(source), source.reader.log.prepared) == ([], set())
+            assert re.findall(r"XA transaction (X'\w+')", reported(source)) == ["X'65'"]
+
     def test_the_same_things_in_other_tables_do_not_stop_it(self, server):
         with self.following(server, "CREATE TABLE other LIKE notes") as source:
             server.run(

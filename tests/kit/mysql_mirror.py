@@ -65,7 +65,9 @@ def check_mirror(database, search, rows):
 
         database.run("ALTER TABLE products ADD cents INT DEFAULT 310")
         until(lambda: "has the new column cents" in errors(), errors)
+        assert "with a new snapshot" not in errors()
         running = cluster.submit(mirror(*columns, "cents"), replace=True, drop_state=["products"])
+        until(lambda: "with a new snapshot" in errors(), errors)
         wait_until_equal(*columns, "cents")
         assert running.statistics().dead_letters == 0
 

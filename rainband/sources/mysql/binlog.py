@@ -47,8 +47,11 @@ class UnreadableLog(Exception):
 
 
 class Commit(NamedTuple):
+    """For a phase of an XA transaction, `xa` has "PREPARE", "COMMIT" or "ROLLBACK", and the transaction's id."""
+
     transaction: Transaction
     end: Place
+    xa: tuple[str, str] | None = None
 
 
 class Statement(NamedTuple):
@@ -86,6 +89,7 @@ class Parser:
         self._transactions = 0
         self._awaits_commit = False  # otherwise the transaction is a single statement
         self._is_xa = False
+        self._xa: tuple[str, str] | None = None
         self._changed: set[str] = set()
         self._layouts: dict[bytes, Layout | None] = {}  # by table id, in this transaction
         self._cached_layouts: dict[bytes, Layout | None] = {}  # by the event, which each transaction repeats
@@ -140,6 +144,8 @@ class Parser:
             self._note_start(time)
             self._layouts[body[:6]] = self._layout(body[8:])
         elif kind in (XID, XA_PREPARE):
+            if kind == XID or body[0]:  # it is committed in one phase
+                self._xa = None
             self._commit()
         elif kind == GTID:
             self._begin(_server_prefix(body[1:17]), int.from_bytes(body[17:25], "little"), time)
@@ -177,8 +183,8 @@ class Parser:
         transaction.start_time = transaction.start_time or time
 
     def _commit(self) -> None:
-        self.items.append(Commit(self._current(), (self.file, self.offset)))
-        self.transaction = None
+        self.items.append(Commit(self._current(), (self.file, self.offset), self._xa))
+        self.transaction = self._xa = None
         self._awaits_commit = self._is_xa = False
         self._layouts.clear()
         self._changed.clear()
@@ -193,7 +199,10 @@ class Parser:
             self._is_xa = text != b"BEGIN"
             return
         transaction = self._current()
-        if text.startswith(b"ROLLBACK"):
+        if text.startswith(b"XA "):
+            _, verb, xid = text.decode().split(maxsplit=2)
+            self._xa = ("PREPARE" if verb == "END" else verb, xid)
+        elif text.startswith(b"ROLLBACK"):
             # Rows that were rolled back stay in the log if their transaction has also used MyISAM or a temporary table.
             undone = Effect(("", ""), Kind.REWRITTEN)
             self.items += [Statement(transaction, name, undone) for name in sorted(self._changed)]

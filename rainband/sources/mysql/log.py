@@ -20,7 +20,8 @@ OTHER_HISTORY = "possibly after a restore or a failover, or because it is anothe
 class Log:
     """Starts at `position`, or else at the present. Raises ConnectionError or UnreadableLog.
 
-    Its attributes `gtids`, `latest`, `unfinished` and `emitted` are those of a `Position`.
+    Its attributes `gtids`, `latest`, `unfinished`, `emitted` and `prepared` are those of a `Position`. `unread_xids`
+    collects the XA transactions that were committed, but whose rows are in the log before the first start.
     """
 
     def __init__(self, server: LogServer, position: Position | None, connect: Callable[[], Connection]) -> None:
@@ -34,6 +35,8 @@ class Log:
         self.latest: Mark | None = position.latest if position else None
         self.unfinished: Mark | None = position.unfinished if position else None
         self.emitted = Counter(dict(position.emitted if position else ()))
+        self.prepared = set(position.prepared if position else ())
+        self.unread_xids: list[str] = []
         self._seen: Counter[str] = Counter()
         self._last_end: Place = (0, 0)
         self._error: Exception | None = None
@@ -121,6 +124,14 @@ class Log:
         self.gtids.add(commit.transaction.gtid)
         self.latest = mark_of(commit.transaction)
         self._last_end = commit.end
+        if commit.xa is not None:
+            phase, xid = commit.xa
+            if phase == "PREPARE":
+                self.prepared.add(xid)
+            elif xid in self.prepared:
+                self.prepared.remove(xid)
+            elif phase == "COMMIT":
+                self.unread_xids.append(xid)
         if self.unfinished is not None and self.unfinished[:2] == commit.transaction.gtid:
             self.unfinished = None
             self.emitted.clear()

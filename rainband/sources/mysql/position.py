@@ -33,15 +33,17 @@ class Position(NamedTuple):
     """The transaction that was emitted in part."""
     emitted: tuple[tuple[str, int], ...]
     """How many of its items were emitted. They are counted by table, so that a deploy may add or remove tables."""
+    prepared: tuple[str, ...]
+    """The open XA transactions that were read, and so are known to change only other tables."""
     tables: tuple[KnownTable, ...]
 
     def stored(self) -> tuple[Any, ...]:
-        return *self[:4], tuple(map(tuple, self.tables))
+        return *self[:-1], tuple(map(tuple, self.tables))
 
 
 def position_of(stored: Any) -> Position:
-    gtids, latest, unfinished, emitted, tables = stored
-    return Position(gtids, latest, unfinished, emitted, tuple([KnownTable(*table) for table in tables]))
+    position = Position(*stored)
+    return position._replace(tables=tuple([KnownTable(*table) for table in position.tables]))
 
 
 def mark_of(transaction: Transaction) -> Mark:

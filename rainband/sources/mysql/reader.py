@@ -33,6 +33,10 @@ if TYPE_CHECKING:
 FIRST_CHUNK_ROWS = 500  # until the size of the rows is known
 LOG_BYTES_PER_ROW = 200  # a guess, for the lag
 CHECK_S = 5.0
+NEW_SNAPSHOT = (
+    "the spout starts with a new snapshot. If it has run before, rows that are deleted between its last run and the "
+    "end of this snapshot may stay in a mirror. For an exact one, submit a new topology whose sink has owns_table=True"
+)
 HAPPENINGS = {
     Kind.DROPPED: "was dropped or renamed",
     Kind.REPLACED: "was replaced by another table",
@@ -80,11 +84,8 @@ class ChangeReader(Reader):
         self._report_health()
         self._note_position()
         task = self.context.task
-        if position is None and self.source.snapshot and self._has_copy() and not task.is_first_start:
-            task.report_notice(
-                "the spout starts with a new snapshot. Rows that were deleted since it last ran stay in a mirror, "
-                "unless you empty that first"
-            )
+        if position is None and self.source.snapshot and task.plan.has_state and not task.is_first_start:
+            task.report_notice(NEW_SNAPSHOT)
 
     def read(self, limit: int) -> Block | tuple[()]:
         if self.trickle.skips_read():
@@ -138,6 +139,7 @@ class ChangeReader(Reader):
             latest=log.latest,
             unfinished=log.unfinished,
             emitted=tuple(log.emitted.items()),
+            prepared=tuple(log.prepared),
             tables=tuple(self.copied.values()),
         ).stored()
 
@@ -164,6 +166,9 @@ class ChangeReader(Reader):
             return self._emit_chunk(self.chunk, limit)
         self.log.receive(limit)
         taken = self.log.take(limit, self.catalog.must_wait if self.catalog.misfits else None)
+        while self.log.unread_xids:
+            xid = self.log.unread_xids.pop()
+            self._report_unlogged(f"the XA transaction {xid} was prepared before the first start, so it was not read")
         if isinstance(taken, Statement):
             return self._apply(taken)
         for change in taken:
