@@ -20,8 +20,6 @@ class Deletions:
     """Describes how a spout marks the rows that delete their key.
 
     A row is a deletion if its `op_field` marks it as one, or if all its `value_fields` are None or a `Tombstone`.
-
-    A row is a deletion if its `op_field` marks it as one, or if all its `value_fields` are None or a `Tombstone`.
     `advice` explains what to change if the spout does not emit its deletions. `format` is that of its messages, if it
     has a schema registry, which keys may use too.
     """

@@ -274,7 +274,7 @@ class NatsReader(Reader):
         dropped from its start is unknown, so it counts.
         """
         replaces = self.config.get("max_msgs_per_subject", 0) > 0 or self.config.get("allow_rollup_hdrs")
-        expires = any(self.config.get(limit, 0) > 0 for limit in ("max_age", "max_msgs", "max_bytes"))
+        expires = any(self.config.get(limit, 0) > 0 for limit in ("max_age", "max_msgs", "max_bytes", "allow_msg_ttl"))
         if not holes or (replaces and not expires):
             return
         is_upper_bound = replaces or self._has_filter

@@ -159,6 +159,15 @@ def test_messages_that_expire_ahead_of_a_slow_job_are_reported(server, subjects,
         assert ids == sorted(set(ids))
 
 
+def test_messages_that_expire_by_age_are_reported_despite_a_limit_per_subject(server):
+    stream = Stream(server, max_msgs_per_subject=5, max_age=2 * 10**8)
+    position = read_to_end(stream.spout())[2]
+    stream.send(notes(0, 3))
+    until(lambda: not stream.request("STREAM.INFO")["state"]["messages"])
+    ids, reports, _ = read_to_end(stream.spout(), position)
+    assert (ids, ["up to 3 messages" in report for report in reports]) == ([], [True])
+
+
 def test_other_subjects_and_replaced_messages_are_no_gap(server):
     stream = Stream(server, max_msgs=10)
     stream.send(notes(0, 1), "rare")
