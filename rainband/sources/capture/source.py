@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from copy import copy
 from typing import Any, Self
 
+from rainband import UsageError
 from rainband.checkpoints.source_changes import CHANGES_ONLY
 from rainband.formats.fields import Decoded, plain_name
 from rainband.sources.capture.changes import DELETE, TRUNCATE, Change
@@ -60,6 +61,14 @@ class CaptureSource(MessageSource):
         """Those of a table's columns that are in `reader_key`."""
         wanted = set(map(plain_name, self.reader_key))
         return {name for name in columns if plain_name(name) in wanted}
+
+    def describe_misfit(self, table: str, columns: Iterable[str]) -> str:
+        """Why the fields cannot be read from these columns of one of its `tables`, or ""."""
+        try:
+            self.of_table(table).rows.check(table, list(columns), [])
+        except UsageError as error:
+            return str(error)
+        return ""
 
     def origin(self, change: Change) -> str:
         """Where a change comes from, for its dead letter."""

@@ -115,16 +115,9 @@ class Catalog(WantedTables):
         """Look at a table again. Raises UsageError if it cannot be followed."""
         self.tables[name] = table = describe(self.connection, name)
         self.misfits.pop(name, None)
-        if table is not None and (misfit := self._misfit(name, table.columns)):
+        if table is not None and (misfit := self.source.describe_misfit(name, table.columns)):
             self.misfits[name] = misfit
         return table
-
-    def _misfit(self, name: str, columns: Iterable[str]) -> str:
-        try:
-            self.source.of_table(name).rows.check(name, list(columns), [])
-        except UsageError as error:
-            return str(error)
-        return ""
 
     def check_columns(self) -> None:
         """Raise UsageError if a table lacks a wanted column."""
@@ -160,7 +153,7 @@ class Catalog(WantedTables):
         relation.reader_key = [place for place, column in enumerate(relation.columns) if column in reader_columns]
         key = [place for place, column in enumerate(relation.columns) if table and column in table.key]
         relation.identity = [*relation.key, *key, *relation.reader_key]
-        relation.is_outdated = bool(self._misfit(name, relation.columns))
+        relation.is_outdated = bool(self.source.describe_misfit(name, relation.columns))
         relation.lacks_key = table is None or len(key) < len(table.key)
         return layout
 
