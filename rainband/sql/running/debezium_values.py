@@ -6,7 +6,7 @@ import json
 import math
 import re
 from base64 import b64decode
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from datetime import timedelta
 from decimal import Decimal
 from typing import Any
@@ -30,8 +30,6 @@ INFINITE_MOMENTS = {9223372036825200000: INFINITY, 2**63 - 1: INFINITY}
 INFINITE_MOMENTS |= {-9223372036832400000: MINUS_INFINITY, -(2**63): MINUS_INFINITY}
 INFINITE_DAYS = {-2147472692: INFINITY, 2146033979: INFINITY, -2147472691: MINUS_INFINITY}
 INFINITE_NUMBERS = {"POSITIVE_INFINITY": math.inf, "NEGATIVE_INFINITY": -math.inf}
-MICROSECONDS_MIN = 10**14  # as milliseconds, this would be after the year 5000
-NANOSECONDS_MIN = 10**17
 
 
 def decode_value(value: Any, schema: Mapping[str, Any] | None, column_type: str) -> Any:
@@ -42,10 +40,10 @@ def decode_value(value: Any, schema: Mapping[str, Any] | None, column_type: str)
     if type(value) is Decimal and logical not in SPANS and column_type.startswith(("DECIMAL", "VARCHAR")):
         return value
     if column_type in ("JSON", "VARCHAR") and logical != "VariableScaleDecimal" and isinstance(value, NOT_PLAIN):
-        return _with_exact_numbers(value)
+        return _replace_decimals(value, lambda number: msgspec.Raw(str(number)))
+    if column_type.startswith(("STRUCT", "MAP")) and "DECIMAL" not in column_type:  # it may have a JSON member
+        return _replace_decimals(value, float)
     if type(value) in (int, float, Decimal):
-        if schema is None and column_type.startswith("TIMESTAMP") and value not in INFINITE_MOMENTS:
-            raise ValueError(_describe_unknown_unit(value))
         return _of_number(float(value) if type(value) is Decimal else value, logical, column_type)
     if isinstance(value, dict) and logical == "VariableScaleDecimal":
         return _decimal(value.get("value", ""), value.get("scale", 0))
@@ -75,26 +73,18 @@ def has_infinite_time(value: Any) -> bool:
     return type(value) is str and value in (INFINITY, MINUS_INFINITY)
 
 
-def _with_exact_numbers(value: Any) -> Any:
+def has_number(value: Any) -> bool:
+    """Whether a decoded value is still a number, or an array with one."""
+    return any(map(has_number, value)) if type(value) is list else type(value) in (int, float)
+
+
+def _replace_decimals(value: Any, convert: Callable[[Decimal], Any]) -> Any:
     """In JSON text, a Decimal would get quotes."""
     if isinstance(value, dict):
-        return {name: _with_exact_numbers(item) for name, item in value.items()}
+        return {name: _replace_decimals(item, convert) for name, item in value.items()}
     if isinstance(value, list):
-        return [_with_exact_numbers(item) for item in value]
-    return msgspec.Raw(str(value)) if type(value) is Decimal else value
-
-
-def _describe_unknown_unit(number: Any) -> str:
-    if abs(number) >= NANOSECONDS_MIN:
-        formula = "make_timestamp_ns(COLUMN) for nanoseconds"
-    elif abs(number) >= MICROSECONDS_MIN:
-        formula = "make_timestamp(COLUMN) for microseconds"
-    else:
-        formula = "make_timestamp(COLUMN) for microseconds, or epoch_ms(COLUMN) for milliseconds"
-    return (
-        f"the event has no schema, so the unit of {number} is unknown. Set value.converter.schemas.enable=true in "
-        f"Kafka Connect. Or declare the column as BIGINT, and add one such as moment AS {formula}"
-    )
+        return [_replace_decimals(item, convert) for item in value]
+    return convert(value) if type(value) is Decimal else value
 
 
 def _of_number(number: float, logical: str, column_type: str) -> Any:

@@ -23,7 +23,7 @@ from rainband.sources import Block
 from rainband.sql.connectors import gives_changes, is_debezium, model_of, reads_log
 from rainband.sql.plan import MAY_HIDE_KEY, TRUNCATE, Table, unchanged_bits
 from rainband.sql.running.connect_messages import connect_avro_parser, parse_json
-from rainband.sql.running.debezium_values import decode_value, has_infinite_time
+from rainband.sql.running.debezium_values import decode_value, has_infinite_time, has_number
 from rainband.sql.running.key_order import KeyOwners
 from rainband.sql.syntax import columns_in, parse, spelling
 
@@ -35,6 +35,11 @@ MARKS |= {str(UUID(bytes=md5(_BYTES, usedforsecurity=False).digest(), version=3)
 MARKS |= {json.dumps({UNAVAILABLE: UNAVAILABLE}, separators=(",", ":"))}
 LEFT_OUT = "its source has not sent the unchanged value of {}; in PostgreSQL, set REPLICA IDENTITY FULL"
 NEEDS_REGISTRY = "it seems to use a schema registry: add registry = 'URL' to the table's options"
+UNKNOWN_UNIT = (
+    "the events of {table} have no schema, so the numbers in its column {column} count as seconds, although Debezium "
+    "sends a database's timestamps in smaller units. Set value.converter.schemas.enable=true in Kafka Connect. Or "
+    "declare it as BIGINT, and convert it with to_timestamp (seconds), epoch_ms or make_timestamp (microseconds)"
+)
 DROPPED_MAX = 100_000
 
 
@@ -65,9 +70,12 @@ class Changes:
         self.owners = KeyOwners() if reads_log(table) else None
         self.times = {plain_name(field) for field, kind in types.items() if kind.startswith(("TIMESTAMP", "DATE"))}
         self.parse_registered: Codec | None = None
+        self.context: TopologyContext | None = None
+        self.unknown_units: set[str] = set()
 
     def use_registry(self, format: Any, context: TopologyContext) -> None:
-        """Parse keys and events with the schema registry of the source's format, if it has one."""
+        """Parse keys and events with the schema registry of `format`, if it has one. Notices go to `context`."""
+        self.context = context
         if uses_registry(format):
             self.parse_registered = registered_parser(format, context, connect_avro_parser, parse_json)
 
@@ -245,15 +253,21 @@ class Changes:
     def _converted(self, values: dict[str, Any], schema: Mapping[str, Any]) -> dict[str, Any]:
         """An invalid value is replaced by its error, because a deletion or an old row needs only its key."""
         schemas = {each.get("field"): each for each in schema.get("fields", ())}
-        default_schema: Any = None if self.is_debezium else {}  # in the keys of other producers, times are seconds
         for name, value in values.items():
             column_type = self.types.get(name) or self.types.get(plain_name(name))
             if column_type and not _is_mark(value):
                 try:
-                    values[name] = decode_value(value, schemas.get(name, default_schema), column_type)
+                    values[name] = decode_value(value, schemas.get(name), column_type)
                 except (ValueError, ArithmeticError) as error:
                     values[name] = ValueError(f"field '{name}': {error}")
+                if name not in schemas and column_type.startswith("TIMESTAMP") and has_number(values[name]):
+                    self._report_unknown_unit(name)
         return values
+
+    def _report_unknown_unit(self, column: str) -> None:
+        if self.is_debezium and self.context is not None and column not in self.unknown_units:
+            self.unknown_units.add(column)
+            self.context.report_notice(UNKNOWN_UNIT.format(table=self.table.name, column=column))
 
 
 def _is_mark(value: Any) -> bool:

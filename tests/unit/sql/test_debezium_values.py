@@ -6,7 +6,7 @@ from datetime import datetime
 
 import pytest
 
-from kit.queries import run, table
+from kit.queries import cluster_to_kill_in, outcome, run, table, topology_of
 
 pytestmark = pytest.mark.slow
 HOUR = 3600 * 10**6
@@ -95,6 +95,12 @@ def test_decimals_that_come_as_numbers_keep_their_digits(tmp_path):
     assert (result.dead, result.rows) == ([], [expected])
 
 
+def test_a_long_number_in_nested_json_stays_a_number(tmp_path):
+    script = table(tmp_path, "a", [], columns="id INT PRIMARY KEY, s STRUCT(j JSON)", delay_s=None, format="debezium")
+    (tmp_path / "a.jsonl").write_text('{"op": "c", "after": {"id": 1, "s": {"j": [0.50000000000000000001]}}}')
+    assert run(script + "SELECT s.j::TEXT FROM a").rows == [("[0.5]",)]
+
+
 def test_infinite_times_can_be_compared_with_infinity_and_be_keys(tmp_path):
     fields = [{"field": "until", "name": "io.debezium.time.MicroTimestamp"}, {"field": "day", "name": "Date"}]
     current = {"until": 9223372036825200000, "zoned": "infinity", "day": -2147472692}
@@ -107,13 +113,18 @@ def test_infinite_times_can_be_compared_with_infinity_and_be_keys(tmp_path):
     assert sorted(result.rows) == [(0, True, True, True, datetime.max), (1, False, False, False, datetime.max)]
 
 
-@pytest.mark.parametrize(
-    ("number", "advice"), [(1_700_000_000_000_000, "AS make_timestamp(COLUMN)"), (86_400_000, "or epoch_ms(COLUMN)")]
-)
-def test_a_time_without_a_schema_is_not_taken_for_seconds(tmp_path, number, advice):
-    events = [{"op": "c", "after": {"id": key, "t": value}} for key, value in enumerate([None, number])]
-    result = query(tmp_path, events, "t TIMESTAMP", "SELECT id FROM a")
-    assert (result.rows, [advice in letter.error for letter in result.dead]) == ([(0,)], [True])
+def test_a_time_without_a_schema_counts_as_seconds_with_a_notice(tmp_path):
+    times = [None, 1_700_000_000, 86_400_000, 1_700_000_000_000_000]
+    events = [{"op": "c", "after": {"id": key, "t": value, "text": "2024-01-01"}} for key, value in enumerate(times)]
+    columns = "id INT PRIMARY KEY, t TIMESTAMP, text TIMESTAMP"
+    script = table(tmp_path, "a", events, columns=columns, delay_s=None, format="debezium")
+    with cluster_to_kill_in() as cluster:
+        running = cluster.submit(topology_of(script + "SELECT id, year(t) FROM a"))
+        running.wait_drained(30)
+        result = outcome(running)
+        notices = re.findall(r"column (\w+) count as seconds", " ".join([each.error for each in running.errors()]))
+    assert (sorted(result.rows), notices) == ([(0, None), (1, 2023), (2, 1972)], ["t"])
+    assert ["AS make_timestamp(t)" in letter.error for letter in result.dead] == [True]
 
 
 @pytest.mark.parametrize("per_second", [10**3, 10**6, 10**9])
