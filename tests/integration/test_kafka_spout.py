@@ -14,7 +14,7 @@ from confluent_kafka.admin import AdminClient
 from google.protobuf.descriptor_pb2 import EnumValueDescriptorProto
 from servers.kafka import CLUSTER, KafkaBroker
 
-from kit import waiting
+from kit import queries, waiting
 from kit.connectors import read_bounded, until
 from kit.reading import keeping, kept
 from kit.registry import Registry
@@ -226,6 +226,31 @@ def test_a_leader_that_is_not_ready_is_a_problem_only_if_that_lasts():
     assert [looks for looks, problem in enumerate(problems) if problem] == [10]
 
 
+@pytest.mark.parametrize(("code", "renewals"), [(KafkaError.LEADER_NOT_AVAILABLE, 0), (KafkaError._TRANSPORT, 2)])
+def test_the_watcher_renews_its_clients_only_after_a_failed_connection(code, renewals):
+    def look():
+        raise KafkaException(KafkaError(code))
+
+    settings = {"bootstrap.servers": "", "group.id": "shop", "log_level": 0}
+    is_stopped = iter([False, False, False, True])
+    watcher = Watcher(settings.copy, Subscription(["orders"], None, EARLIEST, 1), (), bool)
+    watcher._look, watcher.stopped.wait = look, lambda seconds: next(is_stopped)
+    watcher.run()
+    assert watcher.renewals == renewals
+
+
+def test_a_healthy_topic_goes_on_while_one_with_a_renamed_field_waits(broker, cluster):
+    healthy, renamed = Topic(broker), Topic(broker)
+    renamed.send([0])
+    running = cluster.submit(keeping(KafkaSpout([healthy.name, renamed.name], servers=broker.servers, outputs=["n"])))
+    assert numbers_after(running, 1) == [0]
+    renamed.send([b'{"number": 1}'] * 300)
+    running.wait_until(lambda now: "holding its position" in str(now.health), 60)
+    healthy.send([2])
+    assert numbers_after(running, 2) == [0, 2]
+    assert running.statistics().dead_letters <= 100
+
+
 def test_a_missing_topic_is_named(broker, cluster):
     running = cluster.submit(keeping(KafkaSpout("ordres", servers=broker.servers, outputs=["n"])))
     running.wait_until(lambda now: "topic 'ordres'" in str(now.health), 60)
@@ -339,6 +364,21 @@ def test_an_end_in_the_future_is_waited_for_also_across_a_kill(broker, cluster, 
         monkeypatch.setattr(watching, "END_GRACE_S", 0)
 
     assert read_until_drained(cluster, topic.spout(end=end), send_around_the_end) == [0, 1]
+
+
+def test_a_query_finishes_at_the_end_and_closes_its_last_window(broker, cluster):
+    topic, hour_ago = Topic(broker), int(time.time()) - 3600
+    for number in range(5):
+        topic.send([json.dumps({"t": f"2026-01-01 00:00:0{number}"})], timestamp=(hour_ago + number) * 1000)
+    script = f"""
+        CREATE TABLE a (t TIMESTAMP, WATERMARK FOR t AS t - INTERVAL 1 SECOND)
+        WITH (connector = 'kafka', servers = '{broker.servers}', topic = '{topic.name}', end = {hour_ago + 3});
+        SELECT count(*) FROM TUMBLE(a, t, INTERVAL 1 MINUTE) GROUP BY window_start
+    """
+    queries.WRITTEN.clear()
+    running = cluster.submit(queries.topology_of(script))
+    until(lambda: running.statistics().drained, running.errors)
+    assert queries.written() == [(3,)]
 
 
 def test_a_deploy_continues_behind_an_end_and_reports_that_it_ignores_start(broker, cluster):

@@ -63,7 +63,7 @@ class Watcher(threading.Thread):
     `cluster` is the id of the cluster that has answered last, or "" if it tells none. `stops` has the offset at which
     each partition ends, once the wanted end has passed.
 
-    After a failed request, it builds new clients from `read_settings()`, and counts that in `renewals`.
+    After a failed connection, it builds new clients from `read_settings()`, and counts that in `renewals`.
     """
 
     def __init__(
@@ -116,7 +116,8 @@ class Watcher(threading.Thread):
                 cause = error.args[0] if isinstance(error, self.kafka.KafkaException) else None
                 if cause and cause.code() == cause.NOT_LEADER_FOR_PARTITION and failing_s < NEW_LEADER_S:
                     continue
-                self._needs_clients |= cause is not None
+                # A positive code is a broker's answer, such as a missing leader, so the login has worked.
+                self._needs_clients |= cause is not None and cause.code() < 0
                 why = cause.str() if cause else str(error)
                 self.problem = f"Kafka at {self.settings['bootstrap.servers']}: {self._last_error or why}"
         if self.client is not None:

@@ -330,6 +330,7 @@ class TableSource(Source):
     def partitions(self) -> Iterable[str] | None:
         names = self.inner.partitions()
         self.follow_s = self.inner.follow_s  # which may depend on their number
+        self.ends = self.inner.ends  # Kafka's `end` applies once it has passed
         return names
 
     def waits_for(self) -> Mapping[str, Iterable[str]] | None:
