@@ -421,6 +421,7 @@ class Running:
         if with_state and (drop_state or rename_state):
             raise UsageError("a version's own state needs no dropping or renaming", "Remove these options")
         adjustments = Adjustments(drop_state, rename_state or {})
+        wait_s = check_seconds(in_seconds(wait_s))
         return self._roll_back(to, with_state=with_state, wait_s=wait_s, adjustments=adjustments, active=active)
 
     def _roll_back(
@@ -428,7 +429,7 @@ class Running:
         to: int | None = None,
         *,
         with_state: bool = False,
-        wait_s: Seconds | None = None,
+        wait_s: float | None = None,
         adjustments: Adjustments = UNCHANGED,
         active: bool = True,
         undoes_submit: bool = False,
@@ -441,7 +442,7 @@ class Running:
             if submission != Plan.decode(plan).submission:
                 plan = replace(Plan.decode(plan), submission=submission).encode()
         request = Submit(
-            self.name, plan, token=secrets.token_hex(16), replace=True, wait_s=check_seconds(in_seconds(wait_s)),
+            self.name, plan, token=secrets.token_hex(16), replace=True, wait_s=wait_s,
             rollback_to=kept.version.number, with_state=with_state, active=active,
         )  # fmt: skip
         self.wait_replaced(deploy(RetryingControl(self._control), request, adjustments, self._pause).topology_id)

@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
-from rainband.durations import Seconds
+from rainband.durations import Seconds, in_seconds
 from rainband.errors import InvalidTopology, UsageError, did_you_mean
 from rainband.local.cluster import LocalCluster, LocalRunning
 from rainband.testing.completion import TIMEOUT_S, Completed, complete_with
@@ -106,7 +106,7 @@ def run_topology(
         return LocalRunning(cluster, configured.name)
 
     options = {"raise_errors": raise_errors, "check_values": check_values, "seed": seed, "secrets": secrets}
-    return TopologyRun(complete_with(start, topology, config, timeout_s, burst=burst, **options), written)
+    return TopologyRun(complete_with(start, topology, config, in_seconds(timeout_s), burst=burst, **options), written)
 
 
 def tables_of(code: Any, component: str) -> Mapping[str, bool]:
