@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
-from itertools import groupby
-from operator import attrgetter
+from itertools import compress, groupby
+from operator import attrgetter, not_
 from typing import Any, NamedTuple
 
 from rainband import UsageError, Wakeup
@@ -185,13 +185,17 @@ class KafkaSource(Source):
             return
         self.has_fetched |= bool(messages)
         topics = self.wanted.topics
+        # At a steady rate the partitions alternate, so that a run has only a few messages.
+        by_partition: dict[tuple[str, int], list[Any]] = {}
         for topic, some in [(topics[0], messages)] if len(topics) == 1 else groupby(messages, kind.topic):
             for number, run in groupby(some, kind.partition):
-                receiver = self.readers.get(f"{topic}-{number}")
-                if receiver is not None and receiver.is_assigned:
-                    receiver.receive(list(run))
-                    if receiver.messages:
-                        self.filled[receiver.name] = receiver
+                by_partition.setdefault((topic, number), []).extend(run)
+        for (topic, number), arrived in by_partition.items():
+            receiver = self.readers.get(f"{topic}-{number}")
+            if receiver is not None and receiver.is_assigned:
+                receiver.receive(arrived)
+                if receiver.messages:
+                    self.filled[receiver.name] = receiver
 
     def reconnect(self) -> None:
         """Start with a consumer that has the present credentials, and knows no topic or leader that is gone."""
@@ -340,6 +344,10 @@ class KafkaReader(Reader):
             self._find_stop(self.source.wanted.end, messages)
         if not any(errors):
             self.messages += messages
+            return
+        if {error.code() for error in filter(None, errors)} == {kafka.KafkaError._PARTITION_EOF}:
+            self.messages += compress(messages, map(not_, errors))
+            self.end = None if errors[-1] is None else messages[-1].offset()
             return
         for message, error in zip(messages, errors, strict=True):
             if error is None:

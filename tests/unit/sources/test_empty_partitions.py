@@ -66,6 +66,20 @@ def test_the_end_of_a_partition_moves_its_position_and_releases_event_time(job):
     assert job.spout.position()["in-7"] == 2
 
 
+def test_of_alternating_partitions_only_those_whose_last_event_is_their_end_have_caught_up(job):
+    job.arrive(message(7, 0), event(7, 1), message(3, 0), event(3, 1), message(7, 1), message(3, 1), event(3, 3))
+    assert job.running.statistics().emitted == 4
+    assert job.spout.unread() == {"in-7"}
+    assert (job.spout.position()["in-7"], job.spout.position()["in-3"]) == (2, 3)
+
+
+def test_messages_behind_an_error_of_their_partition_are_not_read(job):
+    error = event(7, 1, kafka.KafkaError.TOPIC_AUTHORIZATION_FAILED)
+    job.arrive(message(7, 0), event(7, 1), message(3, 0), error, message(3, 1), message(7, 1))
+    assert job.running.statistics().emitted == 3
+    assert job.spout.position()["in-7"] == 1
+
+
 def test_an_outage_holds_event_time_for_all_partitions(job):
     job.watcher.problem = "the broker is away"
     job.arrive()
