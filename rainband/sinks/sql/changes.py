@@ -32,9 +32,10 @@ def changes_of(
 ) -> list[Change]:
     """The changes in the order in which to make them."""
     changes: list[Change] = []
-    truncates, tups = Deletions(delete_if, truncate_if).after_truncation(tups)
-    if truncates:
-        changes.append(Change(key, [], key, deletes=True))
+    if truncate_if:
+        truncates, tups = Deletions(delete_if, truncate_if).after_truncation(tups)
+        if truncates:
+            changes.append(Change(key, [], key, deletes=True))
     for run in runs_of(tups):
         fields, rows = run[0].fields, [tup.values for tup in run]
         found = list(_changes(fields, rows, key, delete_if))

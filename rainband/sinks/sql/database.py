@@ -5,8 +5,9 @@ SQLAlchemy connects, quotes and reads definitions. Rows go straight to the drive
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
+from functools import lru_cache
 from itertools import count, islice, repeat
 from typing import Any, ClassVar
 
@@ -43,7 +44,7 @@ class Table:
         self.name = name
         self.schema = schema
         self.key = key
-        self.quote = engine.dialect.identifier_preparer.quote
+        self.quote: Callable[[str], str] = lru_cache(None, typed=True)(engine.dialect.identifier_preparer.quote)
         self.quoted = ".".join(map(self.quote, filter(None, (schema, name))))
         self.columns: dict[str, Column] = {}
         self.required: set[str] = set()  # NOT NULL without a default

@@ -89,7 +89,7 @@ class ThreadCallRunner:
             self.results.begin(call)
             try:
                 result = call.function()
-                if inspect.isawaitable(result):
+                if result is not None and inspect.isawaitable(result):
                     result = asyncio.run(await_result(result))
                 call.check(result)
             except BaseException as error:
