@@ -65,7 +65,7 @@ def _added(first: Any, second: Any) -> Any:
 
 
 def _more(now: Any, earlier: Any) -> Any:
-    if not isinstance(now, Mapping):
+    if isinstance(now, (int, float)) or not isinstance(now, Mapping):  # the check for a Mapping is slow
         return max(0, now - earlier)
     if not earlier:
         return now

@@ -58,7 +58,7 @@ class Probation:
 
     def limit(self, run: BadRun, wanted: int, is_first_look: bool) -> int:
         """How many records may be read next. Each partition gets a look, because only one of them may be bad."""
-        if (self.is_passed or self.reads_whole_batches) and not self.holds(run):
+        if (self.count == PASSED or self.reads_whole_batches) and not (self.holding and self.holds(run)):
             return wanted
         if self.count < self.first_max:
             return min(wanted, self.first_max - self.count)

@@ -94,6 +94,8 @@ def row_of(element: Any, fields: Sequence[str]) -> Sequence[Any]:
     """The values of these fields. A tuple or list without such names gives its items."""
     if type(element) is tuple or (isinstance(element, tuple) and getattr(element, "_fields", None) == fields):
         return element
+    if isinstance(element, Tuple) and element.fields == fields:
+        return list(element.values)
     if isinstance(element, (Tuple, Mapping)):
         return [element[name] for name in fields]
     if isinstance(element, (tuple, list)) and not set(fields) <= set(fields_of(type(element))):

@@ -68,7 +68,7 @@ class Marks:
 
     def note(self, transactions: Iterable[Transaction]) -> None:
         for mark in [Mark(each.lsn, each.xid, each.time) for each in transactions]:
-            if mark == self.last or Mark(mark.lsn) == self.last:
+            if mark.lsn == self.last.lsn and self.last in (mark, Mark(mark.lsn)):
                 self.last, self.is_awaited = mark, False
             elif self.is_awaited or mark.lsn < self.lsn:
                 self.differs = True

@@ -23,6 +23,8 @@ from rainband.sources.postgres.pgoutput import DATA_HEADER_BYTES, EPOCH_S, Parse
 STATUS = Struct("!cQQQq?")
 BYTES_AT_ONCE = 4 << 20
 WAIT_MS = 200
+LOG_DATA = ord("w")
+RELATION = ord("R")
 FORK = re.compile(rb"^(\d+)\t(\w+/\w+)", re.MULTILINE)  # a line of a history: a timeline, and where it ended
 
 
@@ -94,7 +96,7 @@ class Replication:
                 raise _error_of(self.libpq.get_result())
             total += size
             packet = data.tobytes()
-            if not may_query and packet[0] == ord("w") and packet[DATA_HEADER_BYTES] == ord("R"):
+            if not may_query and packet[0] == LOG_DATA and packet[DATA_HEADER_BYTES] == RELATION:
                 self.held = packet
                 return
             feed(packet)
