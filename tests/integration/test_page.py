@@ -152,7 +152,7 @@ def test_rows_that_were_given_up_are_shown_and_replayed_on_a_phone(address, brow
         browser.until_text(expected)
     assert not browser.run(cut_off)
     order = "document.querySelector('[name=order]')"
-    browser.run(f"{order}.value = 'oldest'; {order}.dispatchEvent(new Event('change'))")
+    browser.run(f"{order}.value = 'newest'; {order}.dispatchEvent(new Event('change'))")
     browser.until_true("!!document.querySelector('article > .letters')")
     for expected in ("19,99", "<b>oslo</b>"):
         browser.until_text(expected)
