@@ -5,21 +5,11 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import Annotated
 
+from rainband.records import measures
 from rainband.records.checkpoints import CheckpointPart, PacedCheckpoint
 from rainband.records.deploys import CheckLoad, LoadResult
 from rainband.records.logs import LogQuery
-from rainband.records.measures import (
-    Counter,
-    Custom,
-    Flag,
-    Highest,
-    Histogram,
-    Level,
-    Text,
-    collect_measures,
-    join_distinct,
-    unite,
-)
+from rainband.records.measures import collect_measures, join_distinct, unite
 from rainband.records.placement import Assignment
 from rainband.records.questions import Question, WorkerAnswer
 from rainband.records.record import Record
@@ -112,90 +102,99 @@ class TaskCount(Record, frozen=True):
 
     # Each field needs a kind: see measures.py. Components take dead letters and late rows from the tallies instead of
     # merging them, because those go back with a checkpoint.
-    task: Annotated[int, Custom("The task's id")]
-    component: Annotated[str, Custom("The name of its component")]
+    task: Annotated[int, measures.Custom("The task's id")]
+    component: Annotated[str, measures.Custom("The name of its component")]
     emitted: Annotated[
         int,
-        Counter(
+        measures.Counter(
             "Tuples that the component emitted",
             export="component task",
             task_description="Tuples that the task emitted",
         ),
     ] = 0
-    transferred: Annotated[int, Counter("Tuples sent to other tasks, counted once for each receiver")] = 0
+    transferred: Annotated[int, measures.Counter("Tuples sent to other tasks, counted once for each receiver")] = 0
     executed: Annotated[
         int,
-        Counter(
+        measures.Counter(
             "Tuples that the bolt executed, or calls to next_tuple",
             export="component task",
             task_description="Tuples that the task executed, or calls to next_tuple",
         ),
     ] = 0
     acked: Annotated[
-        int, Counter("Tuples that the bolt acked, or rows of the spout that were acked", export="component")
+        int, measures.Counter("Tuples that the bolt acked, or rows of the spout that were acked", export="component")
     ] = 0
-    failed: Annotated[int, Counter("Tuples that the component failed", export="component")] = 0
-    timed_out: Annotated[int, Counter("Trees that timed out")] = 0
-    replayed: Annotated[int, Counter("Rows that the spout emitted again")] = 0
+    failed: Annotated[int, measures.Counter("Tuples that the component failed", export="component")] = 0
+    timed_out: Annotated[int, measures.Counter("Trees that timed out")] = 0
+    replayed: Annotated[int, measures.Counter("Rows that the spout emitted again")] = 0
     dead_letters: Annotated[
-        int, Counter("Rows that the component dead-lettered", export="component", is_merged=False)
+        int, measures.Counter("Rows that the component dead-lettered", export="component", is_merged=False)
     ] = 0
-    errors: Annotated[int, Counter("Errors that the component raised", export="component")] = 0
-    pending: Annotated[int, Level("Rows of the task that are neither acked nor failed yet", export="task")] = 0
-    queued: Annotated[int, Level("Tuples waiting for a call", export="component task")] = 0
-    second_acks: Annotated[int, Counter("Tuples that were acked or failed a second time")] = 0
-    execute_s: Annotated[float, Counter("Time in calls of user code, which overlap if they are async")] = 0.0
-    complete_s: Annotated[float, Counter("Time from emit to ack, summed over the spout's trees")] = 0.0
-    finished: Annotated[bool, Flag("The spout has no more rows")] = False
-    tracked: Annotated[int, Counter("Trees that the spout started")] = 0
-    retrying: Annotated[int, Level("Rows waiting for a retry", export="component")] = 0
-    latency: Annotated[dict[int, int], Histogram("Durations of a bolt's calls, or of a spout's trees")] = {}
-    blocked_s: Annotated[float, Counter("Time held back by full targets or, for a spout, by the pending limit")] = 0.0
-    concurrency: Annotated[int, Custom("How many calls may run at once, or 0 if they run on the worker's loop")] = 0
+    errors: Annotated[int, measures.Counter("Errors that the component raised", export="component")] = 0
+    pending: Annotated[int, measures.Level("Rows of the task that are neither acked nor failed yet", export="task")] = 0
+    queued: Annotated[int, measures.Level("Tuples waiting for a call", export="component task")] = 0
+    second_acks: Annotated[int, measures.Counter("Tuples that were acked or failed a second time")] = 0
+    execute_s: Annotated[float, measures.Counter("Time in calls of user code, which overlap if they are async")] = 0.0
+    complete_s: Annotated[float, measures.Counter("Time from emit to ack, summed over the spout's trees")] = 0.0
+    finished: Annotated[bool, measures.Flag("The spout has no more rows")] = False
+    tracked: Annotated[int, measures.Counter("Trees that the spout started")] = 0
+    retrying: Annotated[int, measures.Level("Rows waiting for a retry", export="component")] = 0
+    latency: Annotated[dict[int, int], measures.Histogram("Durations of a bolt's calls, or of a spout's trees")] = {}
+    blocked_s: Annotated[
+        float, measures.Counter("Time held back by full targets or, for a spout, by the pending limit")
+    ] = 0.0
+    concurrency: Annotated[
+        int, measures.Custom("How many calls may run at once, or 0 if they run on the worker's loop")
+    ] = 0
     hot_keys: Annotated[
-        dict[str, float], Custom("The most frequent keys, with their shares of the latest tuples", is_stripped=True)
+        dict[str, float],
+        measures.Custom("The most frequent keys, with their shares of the latest tuples", is_stripped=True),
     ] = {}
     counters: Annotated[
-        dict[str, int | float], Custom("User-defined counters", is_cumulative=True, is_stripped=True)
+        dict[str, int | float], measures.Custom("User-defined counters", is_cumulative=True, is_stripped=True)
     ] = {}
-    gauges: Annotated[dict[str, float], Custom("User-defined gauges", is_stripped=True)] = {}
-    histograms: Annotated[dict[str, dict[int, int]], Histogram("User-defined histograms")] = {}
-    awaits_end: Annotated[bool, Flag("The bolt's `on_end` has not been called yet")] = False
-    event_clock: Annotated[EventClock | None, Custom("Its watermark, if it has one")] = None
-    state: Annotated[StateSize | None, Custom("The size of its state, if it has any")] = None
-    raising: Annotated[bool, Level("The spout pauses, because its last `next_tuple` raised")] = False
+    gauges: Annotated[dict[str, float], measures.Custom("User-defined gauges", is_stripped=True)] = {}
+    histograms: Annotated[dict[str, dict[int, int]], measures.Histogram("User-defined histograms")] = {}
+    awaits_end: Annotated[bool, measures.Flag("The bolt's `on_end` has not been called yet")] = False
+    event_clock: Annotated[EventClock | None, measures.Custom("Its watermark, if it has one")] = None
+    state: Annotated[StateSize | None, measures.Custom("The size of its state, if it has any")] = None
+    raising: Annotated[bool, measures.Level("The spout pauses, because its last `next_tuple` raised")] = False
     late: Annotated[
-        int, Counter("Rows that arrived too late for the component", export="component", is_merged=False)
+        int, measures.Counter("Rows that arrived too late for the component", export="component", is_merged=False)
     ] = 0
-    late_by_s: Annotated[float, Highest("How far the latest late row was behind the watermark")] = 0.0
-    outage: Annotated[str, Text("Why the task cannot work at the moment")] = ""
-    call_s: Annotated[float, Highest("The age of a sink's `write` that has not returned yet")] = 0.0
-    evicted: Annotated[int, Counter("Stored dead letters and late rows that made room for newer ones")] = 0
-    row_age_s: Annotated[float, Highest("The age of the oldest row in flight, or in a batch of a sink")] = 0.0
-    call_age_s: Annotated[float, Highest("The age of the oldest call outside the worker's loop")] = 0.0
-    longest_call_s: Annotated[float | None, Highest("The longest time that such a call took to return")] = None
-    letters_replayed: Annotated[int, Counter("Stored dead letters that were replayed")] = 0
-    degraded: Annotated[str, Text("What the task passed to `report_degraded`")] = ""
-    throttled: Annotated[bool, Flag("Its input waits for a rate limit", is_stripped=True)] = False
-    refused: Annotated[str, Text("The latest error with which a service asked it to wait")] = ""
-    delay: Annotated[dict[int, int], Histogram("A sink's delays from reading a row to writing its result")] = {}
+    late_by_s: Annotated[float, measures.Highest("How far the latest late row was behind the watermark")] = 0.0
+    outage: Annotated[str, measures.Text("Why the task cannot work at the moment")] = ""
+    call_s: Annotated[float, measures.Highest("The age of a sink's `write` that has not returned yet")] = 0.0
+    evicted: Annotated[int, measures.Counter("Stored dead letters and late rows that made room for newer ones")] = 0
+    row_age_s: Annotated[float, measures.Highest("The age of the oldest row in flight, or in a batch of a sink")] = 0.0
+    call_age_s: Annotated[float, measures.Highest("The age of the oldest call outside the worker's loop")] = 0.0
+    longest_call_s: Annotated[float | None, measures.Highest("The longest time that such a call took to return")] = None
+    letters_replayed: Annotated[int, measures.Counter("Stored dead letters that were replayed")] = 0
+    degraded: Annotated[str, measures.Text("What the task passed to `report_degraded`")] = ""
+    throttled: Annotated[bool, measures.Flag("Its input waits for a rate limit", is_stripped=True)] = False
+    refused: Annotated[str, measures.Text("The latest error with which a service asked it to wait")] = ""
+    delay: Annotated[
+        dict[int, int], measures.Histogram("A sink's delays from reading a row to writing its result")
+    ] = {}
     staged: Annotated[
-        str, Text("Where a sink that is ending or failing has staged rows, and why", is_stripped=False)
+        str, measures.Text("Where a sink that is ending or failing has staged rows, and why", is_stripped=False)
     ] = ""
-    held_up: Annotated[str, Text("Why results or input are waiting for a few rows", length_max=2000)] = ""
+    held_up: Annotated[str, measures.Text("Why results or input are waiting for a few rows", length_max=2000)] = ""
     advice: Annotated[
-        str, Custom("The options that would end its waiting", merge_with=join_distinct, is_stripped=True)
+        str, measures.Custom("The options that would end its waiting", merge_with=join_distinct, is_stripped=True)
     ] = ""
-    outage_kind: Annotated[str, Custom('Either "service", if waiting may end the outage, or "bug"')] = ""
-    held_results: Annotated[int, Level("Tuples whose calls succeeded, but whose results wait for an earlier tuple")] = 0
+    outage_kind: Annotated[str, measures.Custom('Either "service", if waiting may end the outage, or "bug"')] = ""
+    held_results: Annotated[
+        int, measures.Level("Tuples whose calls succeeded, but whose results wait for an earlier tuple")
+    ] = 0
     dead_letter_errors: Annotated[
-        tuple[str, ...], Custom("The exception classes on which rows used up their retries", merge_with=unite)
+        tuple[str, ...], measures.Custom("The exception classes on which rows used up their retries", merge_with=unite)
     ] = ()
-    slow_state: Annotated[str, Text("Which state is costly, and what to use instead", length_max=2000)] = ""
+    slow_state: Annotated[str, measures.Text("Which state is costly, and what to use instead", length_max=2000)] = ""
     bad_row_errors: Annotated[
-        tuple[str, ...], Custom("Those of the dead_letter_errors that may mean a bad row", merge_with=unite)
+        tuple[str, ...], measures.Custom("Those of the dead_letter_errors that may mean a bad row", merge_with=unite)
     ] = ()
-    calls_in_flight: Annotated[int, Level("Async or blocking calls that have not returned yet")] = 0
+    calls_in_flight: Annotated[int, measures.Level("Async or blocking calls that have not returned yet")] = 0
 
 
 TASK_MEASURES = collect_measures(TaskCount)

@@ -118,7 +118,7 @@ def collect_measures(record: type) -> dict[str, Measure]:
         if len(kinds) != 1:
             raise TypeError(
                 f"{record.__name__}.{name} needs one kind from rainband.records.measures, "
-                'as in Annotated[int, Counter("What it counts")]'
+                'as in Annotated[int, measures.Counter("What it counts")]'
             )
         measures[name] = kinds[0]
     return measures
