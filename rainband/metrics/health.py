@@ -113,11 +113,11 @@ def with_health(
 def rank(finding: Finding) -> tuple[bool, bool, bool, float]:
     """The sort key that puts the largest problem first.
 
-    A finding that counts no rows, such as a missing worker, comes first if it is failing. If it only degrades, it comes
-    before a handful of bad rows, but after many.
+    A finding that counts no rows comes first if it is failing, or if a worker is missing, which holds up all rows.
+    Otherwise it comes before a handful of bad rows, but after many.
     """
     is_failing = finding.verdict is Verdict.FAILING
-    size = finding.rows or (inf if is_failing else MANY_ROWS)
+    size = finding.rows or (inf if is_failing or finding.kind == "missing_workers" else MANY_ROWS)
     # Trees fail at the spout because of what is wrong below it. A broken link explains timeouts and late checkpoints.
     return not is_failing, finding.kind == "trees_fail", finding.kind != "broken_link", -size
 
