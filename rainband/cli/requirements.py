@@ -96,8 +96,16 @@ def _add_file(listed: ListedRequirements, file: Path, script: Path, warn: Callab
     from rainband.packaging.requirements import read_requirements
     from rainband.supervisor.environments import build_wheel, export_lock
 
-    untested = "so the job gets the newest versions that are allowed, which you may not have tested. Run: uv lock"
-    lock = find_lock(file, script)
+    newest = "so the job gets the newest versions that are allowed, which you may not have tested"
+    untested = f"{newest}. Run: uv lock"
+    try:
+        lock = find_lock(file, script)
+    except UsageError as error:
+        if file.name == LOCK:
+            raise
+        warn(f"{error.message}, {newest}. {error.fix}")
+        listed.lines += read_requirements(file)
+        return
     if lock is None:
         lines = read_requirements(file)
         if file.suffix.lower() == ".toml" and any(not line.startswith("-") for line in lines):

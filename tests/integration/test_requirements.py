@@ -201,6 +201,18 @@ def test_a_current_lock_decides_the_versions(tmp_path, capsys):
 
 
 @pytest.mark.usefixtures("offline")
+def test_a_pyproject_with_an_unreadable_lock_is_resolved_with_a_warning(tmp_path):
+    write_project(tmp_path, "shop", ["greeting"], LOCAL_INDEX)
+    make_wheel(tmp_path / "wheels", "greeting", 1)
+    (tmp_path / "uv.lock").write_text("<<<<<<< HEAD\n")
+    pins, (warning,) = pin(tmp_path / "pyproject.toml")
+    assert pins == ["greeting==1"]
+    assert f"cannot read {tmp_path / 'uv.lock'}" in warning
+    with pytest.raises(UsageError, match="cannot read"):
+        pin(tmp_path / "uv.lock")
+
+
+@pytest.mark.usefixtures("offline")
 def test_a_lock_gives_the_packages_of_an_extra_but_not_rainbands_own(tmp_path):
     wheels = tmp_path / "wheels"
     make_wheel(wheels, "rainband", 1, ["engine", "client; extra == 'http'"], extras=["http"])
