@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from rainband.build import VERSION
+from rainband.cli.options import split_target
 from rainband.errors import TopologyNotFound, UsageError
 
 if TYPE_CHECKING:
@@ -46,10 +47,7 @@ def make_fingerprint(
     revision: str,
 ) -> str:
     """Return a digest that does not depend on where the project is checked out, or on the times of its files."""
-    file, colon, attribute = target.rpartition(":")
-    if not colon or not attribute.isidentifier():
-        file = target
-        attribute = "topology"
+    file, attribute = split_target(target)
     if os.path.isfile(file):
         path = Path(file).resolve()
         file = str(path.relative_to(project)) if project and path.is_relative_to(project) else path.name

@@ -198,3 +198,11 @@ def seeds_of(config: Config) -> tuple[str, ...]:
 
     here = recall() if "nimbus.seeds" not in config.explicit else None
     return (here.nimbus,) if here is not None else tuple(config["nimbus.seeds"])
+
+
+def split_target(target: str) -> tuple[str, str]:
+    """Split FILE[:NAME] into the file or module, and the name of the topology in it."""
+    file, colon, attribute = target.rpartition(":")
+    if not colon or not attribute.isidentifier():
+        return target, "topology"
+    return file, attribute

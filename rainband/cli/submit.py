@@ -79,9 +79,7 @@ def load_target(
     """
     from rainband.packaging.bundle import load_topology
 
-    file, colon, attribute = target.rpartition(":")
-    if not colon or not attribute.isidentifier():
-        file, attribute = target, "topology"
+    file, attribute = options.split_target(target)
     if not file:
         raise UsageError(f"there is no file name in {target!r}", "Write FILE, FILE:NAME or MODULE:NAME")
     with without_log("rainband.topology"):  # it would log the warnings, too
