@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import math
 import sys
 from collections.abc import Container, Iterator, Mapping
@@ -13,7 +12,7 @@ import click
 
 from rainband.cli import options
 from rainband.cli.output import one_line, print_json, print_note, print_text
-from rainband.errors import NeedsConsent, RainbandError, UsageError
+from rainband.errors import NeedsConsent, UsageError
 from rainband.metrics.health import lateness_setting
 
 if TYPE_CHECKING:
@@ -114,8 +113,6 @@ def replay_letters(running: Running, component: str | None, yes: bool, as_json: 
             print_text("nothing was replayed")
             return 0
         done = running.replay_dead_letters(component=component, force=True, out_of_order=out_of_order)
-    if done.replayed:
-        await_heartbeats(running)
     if as_json:
         counts = {"replayed": done.replayed, "left": done.left, "late": done.late}
         print_json({**counts, "reasons": done.reasons, "warnings": warnings})
@@ -164,14 +161,3 @@ def pairs(values: Mapping[str, object]) -> str:
 
 def counted(count: int, noun: str) -> str:
     return f"{count:,} {noun}{'s' * (count != 1)}"
-
-
-def await_heartbeats(running: Running) -> None:
-    """Wait for a new heartbeat of each worker. The old ones may still say that a finished topology is drained."""
-    with contextlib.suppress(RainbandError):  # the replay has succeeded, whatever happens now
-        before = running.statistics()
-        if before.drained:
-            known = {(beat.host, beat.port, beat.uptime_s) for beat in before.workers}
-            running.wait_until(
-                lambda now: known.isdisjoint((beat.host, beat.port, beat.uptime_s) for beat in now.workers), 10.0
-            )

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from rainband.host.messages import Assign, CheckpointDone, PeerDied, PeerLoading, Stop
 from rainband.records.checkpoints import CheckpointPart, PacedCheckpoint
 from rainband.records.heartbeats import WorkerHeartbeat, WorkerState
+from rainband.records.letters import ReplayProgress
 from rainband.records.placement import Assignment, Slot
 from rainband.records.questions import Answer
 from rainband.worker.reporting.answers import answer_to
@@ -87,7 +88,11 @@ class WorkerShell:
             if not message.drain:
                 self.stop_at = now
         else:
-            return answer_to(message, self.worker, now)
+            answer = answer_to(message, self.worker, now)
+            if isinstance(answer, ReplayProgress) and answer.done.replayed:
+                # By the last heartbeat, the topology may be drained. Nimbus must know better before the client does.
+                self.beat(now)
+            return answer
         return None
 
     def _take_assignment(self, assignment: Assignment, now: float) -> None:

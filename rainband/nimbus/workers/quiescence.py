@@ -47,7 +47,9 @@ class QuiescenceProof:
             return self._begin(None)
         if not all(self.is_still(entry, beat) for beat in beats.values()):
             return self._begin(None)
-        key = (assignment.version, sorted((slot, beat.incarnation) for slot, beat in beats.items()))
+        # A replayed dead letter is new input, for which the rounds so far prove nothing.
+        processes = sorted((slot, beat.incarnation, count_replayed(beat)) for slot, beat in beats.items())
+        key = (assignment.version, processes)
         if key != self._key:
             self._begin(key)
         addresses = {slot: assignment.address(slot) for slot in beats}
@@ -103,7 +105,12 @@ def is_quiet(beat: WorkerHeartbeat, version: int, spouts: Set[str]) -> bool:
 def facts_of(beat: WorkerHeartbeat) -> tuple[object, ...]:
     """The fields of a heartbeat on which a proof depends, and whether bolts wait for a proof."""
     spouts = beat.pending, beat.paused, beat.exhausted, [(count.finished, count.awaits_end) for count in beat.tasks]
-    return beat.incarnation, beat.state, beat.version, beat.idle, beat.links, spouts
+    return beat.incarnation, beat.state, beat.version, beat.idle, beat.links, spouts, count_replayed(beat)
+
+
+def count_replayed(beat: WorkerHeartbeat) -> int:
+    """Count the dead letters that a worker has replayed."""
+    return sum([count.letters_replayed for count in beat.tasks])
 
 
 def sent_by(slot: Slot, beats: Mapping[Slot, WorkerHeartbeat], addresses: Mapping[Slot, str]) -> Sent | None:

@@ -41,6 +41,12 @@ class Model:
         self.wires = {(a, b): deque[tuple[int, bool]]() for a in range(workers) for b in range(workers) if a != b}
         self.sent = dict.fromkeys(self.wires, 0)
         self.received = dict.fromkeys(self.wires, 0)
+        self.replayed = [0] * workers
+
+    def replay(self, worker: int) -> None:
+        """The first bolt gets a dead letter again."""
+        self.replayed[worker] += 1
+        self.queues[worker].append((1, True))
 
     def send(self, worker: int, level: int, from_spout: bool) -> None:
         target = self.random.randrange(len(self.slots))
@@ -76,6 +82,7 @@ class Model:
             LinkCount(f"127.0.0.1:{6700 + n}", n + 1, self.sent[worker, n], self.received[n, worker]) for n in peers
         )
         tasks = (TaskCount(1, "spout", finished=self.left == 0),) if worker == 0 else ()
+        tasks += (TaskCount(2, "bolt1", letters_replayed=self.replayed[worker]),)
         return WorkerHeartbeat(
             ID, 6700 + worker, 1, worker + 1, 1, WorkerState.RUNNING,
             tasks=tasks, idle=not self.queues[worker], links=links,
@@ -102,13 +109,18 @@ def test_said_when_it_is_so_and_only_then(workers: int, ticks: bool) -> None:
         beats: dict[Slot, WorkerHeartbeat] = {}
         turns: dict[Slot, int] = {}
         said = False
+        replays_left = 2
         for step in range(20_000):
             model.move()
-            if model.random.random() < 0.2:
+            if said or model.random.random() < 0.2:
                 worker = model.random.randrange(workers)
+                if said:  # a worker sends a heartbeat as soon as it has replayed something
+                    model.replay(worker)
+                    replays_left -= 1
                 beats[model.slots[worker]], turns[model.slots[worker]] = model.beat(worker), step
                 said = rest.check(entry, beats, turns)
                 assert not said or model.done, f"seed {seed}: said too early at step {step}"
-            if said:
+            if said and not replays_left:
                 break
-        assert said, f"seed {seed}: never said"
+        else:
+            pytest.fail(f"seed {seed}: never said")
