@@ -49,6 +49,18 @@ class Failures(list[BaseException]):
             with self.lock:
                 self.threads.discard(thread)
 
+    @contextmanager
+    def shielded(self) -> Iterator[None]:
+        """Inside `cancellable`, postpone Cancelled until this block ends or enters `cancellable` again."""
+        thread = threading.get_ident()
+        with self.lock:
+            self.threads.discard(thread)
+        yield
+        with self.lock:
+            if self.is_cancelled:
+                raise Cancelled
+            self.threads.add(thread)
+
     def cancel(self) -> None:
         """Stop the running bundles. One element may lead to any number of calls, so their threads are interrupted."""
         with self.lock:

@@ -16,6 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from rainband.beam.chunks import elements_of, in_each_window, pack, row_of, unpack
+from rainband.beam.failures import Failures
 from rainband.beam.pardo import ParDo, Work
 from rainband.beam.records import Name
 from rainband.beam.times import MIN
@@ -76,13 +77,16 @@ class Splittable(ParDo):
     def process_for(self, elements: list[Any], slice_s: float) -> tuple[list[Any], list[Any], list[Any]]:
         """The rests that were split off, those that the DoFn has deferred itself, and the elements not yet begun."""
         done, over, left = threading.Event(), threading.Event(), iter(elements)
-        with self.bundle() as process, ThreadPoolExecutor(1, "beam-splitter") as pool:
+        failures = Failures() if self.job.failures is None else self.job.failures
+        # A thread that is interrupted while it starts or stops another one would wait for it forever.
+        with self.bundle() as process, failures.shielded(), ThreadPoolExecutor(1, "beam-splitter") as pool:
             splitting = pool.submit(self.split_after, slice_s, done, over)
             try:
-                for element in left:
-                    process(element)
-                    if over.is_set():
-                        break
+                with failures.cancellable():
+                    for element in left:
+                        process(element)
+                        if over.is_set():
+                            break
             finally:
                 done.set()
             split_off = splitting.result()

@@ -1,6 +1,7 @@
 """Splittable DoFns that never end, are interrupted, or wait for a checkpoint."""
 
 import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import apache_beam as beam
 import pytest
@@ -11,6 +12,8 @@ from apache_beam.transforms.periodicsequence import PeriodicImpulse
 from apache_beam.transforms.window import FixedWindows
 from apache_beam.utils.timestamp import Timestamp
 from beam.pipelines import at, collect, late_count, pipeline, with_start
+
+from rainband.beam.failures import Failures
 
 EVENTS = []
 
@@ -108,6 +111,29 @@ def test_windows_close_after_an_endless_periodic_impulse():
     found = collect(ticks | beam.combiners.Count.Globally().without_defaults())
     run_until(p, lambda: len(found) >= 3)
     assert set(found) == {2}
+
+
+def test_a_job_can_be_cancelled_while_the_splitting_thread_starts(monkeypatch):
+    starting = threading.Event()
+    cancelled = threading.Event()
+
+    class SlowPool(ThreadPoolExecutor):
+        def submit(self, *args):
+            future = super().submit(*args)
+            starting.set()
+            assert cancelled.wait(30)
+            return future
+
+    def cancel(failures, original=Failures.cancel):
+        original(failures)
+        cancelled.set()
+
+    monkeypatch.setattr("rainband.beam.splittable.ThreadPoolExecutor", SlowPool)
+    monkeypatch.setattr(Failures, "cancel", cancel)
+    p = pipeline()
+    p | beam.Create([2**62]) | beam.ParDo(Numbers())
+    run_until(p, starting.is_set)
+    assert not [thread for thread in threading.enumerate() if thread.name.startswith("beam-splitter")]
 
 
 def test_a_bundle_is_finalized_after_its_output_was_checkpointed(monkeypatch):
