@@ -11,9 +11,8 @@ import json
 import re
 import sys
 from collections.abc import Callable, Iterator, Sequence
-from functools import cache
+from enum import Enum
 from importlib import import_module
-from itertools import pairwise
 from pathlib import Path
 from pkgutil import resolve_name
 from typing import Any, is_typeddict
@@ -23,16 +22,41 @@ import click
 from rainband import beam
 from rainband.cli.main import rainband as commands
 from rainband.config.options import COMPONENT, DAEMON, OPTIONS, TOPOLOGY
+from rainband.records.descriptions import describe_fields, parse_classes, read_attribute_docstrings
+from rainband.records.record import Record
 
 LIBRARIES = (
     "aggregates", "windows", "patterns", "streams", "tables", "sql", "sources", "sinks", "formats", "connectors",
     "storm", "drpc", "testing",
 )  # fmt: skip
 MODULES = ("rainband", *[f"rainband.{name}" for name in LIBRARIES])
+PAGES = (*MODULES, "beam", "records", "errors")
 EARLIER_NAMES = {"LookupBolt", "lookup"}
+# What the client's methods return, by module of `rainband.records`.
+RECORDS = {
+    "checkpoints": "CheckpointStatistics CheckpointSummary",
+    "deploys": "Outcome Version",
+    "health": "Finding Health Hint Verdict",
+    "heartbeats": "DiskSpace ErrorRecord EventClock StateSize StreamCount",
+    "history": "ComponentPoint HistoryPoint",
+    "letters": "LetterGroup Replayed StoredLetter StoredLetters",
+    "lineage": "Lineage",
+    "placement": "Slot TopologyStatus",
+    "probes": "Probe ProbedPath StuckAt",
+    "questions": "Profile ProfiledStack TappedTuple Trace TracedRow TracedTuple",
+    "statistics": "Cause ClusterSummary ComponentStatistics Diagnosis Distribution EdgeStatistics Latency "
+    "RebalanceOutcome Statistics SupervisorSummary TaskStatistics TopologySummary WorkerLoad",
+}
 # Users meet these as a return value or as `**options`, but no package exports them.
 UNEXPORTED = {
-    "rainband": ["rainband.topology.builder:BoltDeclarer"],
+    "rainband": [
+        "rainband.topology.builder:BoltDeclarer",
+        "rainband.client.tap:Tap",
+        *[f"rainband.metrics.user:{name}" for name in ("Counter", "Gauge", "Observations")],
+    ],
+    "drpc": ["rainband.drpc.builder:Step"],
+    "testing": ["rainband.local.recording:RecordedEvent"],
+    "records": [f"rainband.records.{module}:{name}" for module, names in RECORDS.items() for name in names.split()],
     "streams": [
         "rainband.streams.enriching:EnrichOptions",
         "rainband.streams.sides:SideOptions",
@@ -45,6 +69,7 @@ UNEXPORTED = {
 NOT_CONSTRUCTED = {
     "BoltDeclarer", "BoltRun", "Completed", "Feed", "KeyedStream", "ListEditor", "LocalRunning", "Mailbox", "Running",
     "Scope", "Stream", "Topology", "TopologyContext", "TopologyRun", "Tuple", "WindowOperator", "WindowedStream",
+    "Counter", "Gauge", "Observations", "Step", "Tap",
 }  # fmt: skip
 # The members that these classes add only serve their own implementation, and are left out.
 IMPLEMENTATIONS = {
@@ -52,15 +77,19 @@ IMPLEMENTATIONS = {
     "ShellBolt", "ShellSpout", "StateDeclaration", "WindowOperator", "_BuiltIn",
 }  # fmt: skip
 INTRODUCTION = """\
-Each package has a page. The examples leave out their imports: import each name from the package that lists it here.
+Each package has a page, and [Records](api/records.md) describes the results of the client's methods.
+The examples leave out their imports: import each name from the package that lists it here.
 `rainband` also exports windows, `LocalCluster`, `run_bolt`, `run_topology`, `complete_topology`,
 and the adapters for Storm components.
 
 In all signatures, `tup` is a [Tuple](api/rainband.md#tuple), `tups` is a batch of them, and `context` describes the
 running task. `Seconds` is a number or a `timedelta`. A callback whose return type is `Returned` may be `async`.
-`**options: Unpack[Name]` accepts the optional keyword arguments that are listed under that name."""
+`**options: Unpack[Name]` accepts the optional keyword arguments that are listed under that name.
+A row is *safe* once it is part of a completed checkpoint or, in a stateless topology, once it has been acked."""
 ABOUT = {
     "rainband": "Spouts, bolts, state, joins, and the cluster client.",
+    "records": "The immutable results that `Client` and `Running` return. The REST API and `--json` use the same field "
+    "names. Durations are in seconds.",
     "errors": "Import these from `rainband`, except for SQL, table and DRPC errors, which are in their own packages.",
 }
 SCOPES = {TOPOLOGY: "Per topology", COMPONENT: "Per topology or component", DAEMON: "Daemons and commands"}
@@ -80,14 +109,14 @@ def api() -> dict[str, list[str]]:
     for page, paths in UNEXPORTED.items():
         places |= {value: (page, value.__name__) for value in map(resolve_name, paths)}
     links = {value: f"{page}.md#{name.lower()}" for value, (page, name) in places.items()}
-    entries: dict[str, dict[str, list[str]]] = {page_of(name): {} for name in (*MODULES, "beam", "errors")}
+    entries: dict[str, dict[str, list[str]]] = {page_of(name): {} for name in PAGES}
     for value, (page, name) in places.items():
         entries[page][name] = list(entry(name, value, links))
     entries["beam"] = beam_entries()
     index = ["# API", INTRODUCTION]
     found = {"api": index}
     for page, names in entries.items():
-        title = {"rainband": "rainband", "errors": "Errors"}.get(page, f"rainband.{page}")
+        title = {"rainband": "rainband", "records": "Records", "errors": "Errors"}.get(page, f"rainband.{page}")
         about = ABOUT.get(page) or text_of(import_module(title)).split("\n\n")[0]
         index += [f"## [{title}](api/{page}.md)", about]
         index.append(", ".join([f"[`{name}`](api/{page}.md#{name.lower()})" for name in sorted(names)]))
@@ -105,6 +134,11 @@ def entry(name: str, value: Any, links: dict[object, str]) -> Iterator[str]:
         yield from (signature(name, value), text_of(value))
     elif is_typeddict(value):
         yield from of_options(value, links)
+    elif issubclass(value, Record):
+        yield from of_record(value, links)
+    elif issubclass(value, Enum):
+        yield text_of(value)
+        yield f"A string enum with the values {', '.join([f'`{json.dumps(member.value)}`' for member in value])}."
     else:
         yield from of_class(value, links)
 
@@ -131,12 +165,23 @@ def of_options(kind: type, links: dict[object, str]) -> Iterator[str]:
     if keys := declared_types(kind):
         yield as_code(kind.__name__, f"({', '.join([name + hint for name, hint in keys.items()])})")
     yield text_of(kind)
-    definition = class_definitions(kind.__module__)[kind.__name__]
+    definition = parse_classes(kind.__module__)[kind.__name__]
     bases = [vars(import_module(kind.__module__))[ast.unparse(base)] for base in definition.bases]
     if extended := [f"[{base.__name__}]({links[base]})" for base in bases if base in links]:
         yield f"Includes the options of {' and '.join(extended)}."
     texts = dict(attribute_docstrings(kind))
     yield bullets({name: keys[name] for name in texts}, texts, described_in="")
+
+
+def of_record(kind: type, links: dict[object, str]) -> Iterator[str]:
+    """A result of the client: its fields, and links to the records that they contain."""
+    fields = declared_types(kind)
+    yield text_of(kind)
+    yield bullets(fields, describe_fields(kind), described_in="")
+    namespace = vars(import_module(kind.__module__))
+    contained = [name for name in dict.fromkeys(re.findall(r"\w+", " ".join(fields.values()))) if name in namespace]
+    if linked := [f"[{name}]({links[namespace[name]]})" for name in contained if namespace[name] in links]:
+        yield f"See also {', '.join(linked)}."
 
 
 def of_class(kind: type, links: dict[object, str]) -> Iterator[str]:
@@ -164,7 +209,8 @@ def of_class(kind: type, links: dict[object, str]) -> Iterator[str]:
         if is_public(name) and isinstance(member, str | int | float | tuple | None):
             attributes[name] = f"{attributes.get(name, '')} = {member!r}"
             if name in inherited and name not in texts:
-                overrides.append(f"`{name} = {member!r}`")
+                shown = re.sub(r"<class '[\w.]*?(\w+)'>", r"\1", repr(member))
+                overrides.append(f"`{name} = {shown}`")
     yield inheritance(kind, parents, links, overrides)
     left_out = internal | (inherited - texts.keys())
     yield bullets({name: attributes[name] for name in attributes if name not in left_out}, texts, " ".join(description))
@@ -177,7 +223,7 @@ def of_class(kind: type, links: dict[object, str]) -> Iterator[str]:
         if isinstance(member, property):
             yield from (as_code(f"{kind.__name__}.{name}", ""), text_of(member))
         elif inspect.isfunction(member) or inspect.ismethod(member):
-            yield from (signature(f"{kind.__name__}.{name}", member), fenced(inspect.getdoc(member) or ""))
+            yield from (signature(f"{kind.__name__}.{name}", member), fenced(inspect.getdoc(member) or "").strip())
     for callback in [node for base in own for node in optional_members(base)]:
         if isinstance(callback, ast.FunctionDef) and is_public(callback.name):
             arguments = f"{arguments_of(callback)} -> {ast.unparse(callback.returns or ast.Constant(None))}"
@@ -238,10 +284,7 @@ def attribute_docstrings(kind: type) -> Iterator[tuple[str, str]]:
     body = class_body(kind)
     constructors = [node.body for node in body if isinstance(node, ast.FunctionDef) and node.name == "__init__"]
     for block in [body, optional_members(kind), *constructors]:
-        for statement, following in pairwise(block):
-            match statement, following:
-                case ast.AnnAssign(target=target) | ast.Assign(targets=[target]), ast.Expr(ast.Constant(str(text))):
-                    yield ast.unparse(target).removeprefix("self."), " ".join(text.split())
+        yield from read_attribute_docstrings(block)
 
 
 def optional_members(kind: type) -> list[ast.stmt]:
@@ -251,19 +294,13 @@ def optional_members(kind: type) -> list[ast.stmt]:
 
 
 def class_body(kind: type) -> list[ast.stmt]:
-    definition = class_definitions(kind.__module__).get(kind.__name__)
+    definition = parse_classes(kind.__module__).get(kind.__name__)
     return definition.body if definition else []
-
-
-@cache
-def class_definitions(module: str) -> dict[str, ast.ClassDef]:
-    tree = ast.parse(inspect.getsource(import_module(module)))
-    return {node.name: node for node in tree.body if isinstance(node, ast.ClassDef)}
 
 
 def signature(name: str, function: Callable[..., object]) -> str:
     text = re.sub(r"(: |-> )(['\"])(.*?)\2", r"\1\3", str(inspect.signature(function)))  # annotations are strings
-    text = re.sub(r"<(?:[^<>]|<\w+>)* at 0x\w+>", "...", text)
+    text = re.sub(r"<(?:[^<>]|<\w+>)* at 0x\w+>|<factory>", "...", text)
     return as_code(name, text)
 
 

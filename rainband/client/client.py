@@ -31,10 +31,12 @@ R = TypeVar("R", bound=Response)
 class Client:
     """A thread-safe client that submits and manages the topologies of a cluster. Use `with`, or call `close()`.
 
-    It connects to the Nimbus leader among `seeds` ("host:port"), using the cluster's `keys` if it has any. Every method
-    raises ClusterUnavailable if no Nimbus responds within `timeout_s` seconds, or if nothing is listening for 3 s, and
-    NotAllowed if Nimbus uses different keys. If the leader stops during a submit, the submit waits longer for it to
-    return or for a new leader.
+    It connects to the Nimbus leader among `seeds` ("host:port"). If the cluster has a key, pass the result of
+    `rainband.messaging.keys.cluster_keys(directory)` as `keys`.
+
+    Every method raises ClusterUnavailable if no Nimbus responds within `timeout_s` seconds, or if nothing is listening
+    for 3 s, and NotAllowed if Nimbus uses different keys. If the leader stops during a submit, the submit waits longer
+    for it to return or for a new leader.
     """
 
     def __init__(self, *seeds: str, keys: Keys | None = None, timeout_s: Seconds = TIMEOUT_S) -> None:
@@ -84,8 +86,8 @@ class Client:
         `name` and `config` override the topology's own name and settings. With `active=False`, its spouts start paused.
         `sources` supplies rows to use in place of the real spouts. `project` is the code directory to upload (default:
         the directory of the file that built the topology). `progress(sent, total)` is called with byte counts.
-        `submission` is what `rainband submit --if-changed` will compare. Raises InvalidTopology, InvalidConfig,
-        TopologyExists or VersionMismatch.
+        `submission` is the record that the command line stores for `submit --if-changed` and `--once`; programs can
+        omit it. Raises InvalidTopology, InvalidConfig, TopologyExists or VersionMismatch.
         """
         from rainband.topology.graph import checked_topology
 

@@ -246,7 +246,7 @@ class Running:
         self._control.call(Activate(self.name, accept_tables=accept_tables))
 
     def lineage(self) -> Lineage | None:
-        """The `id` of the state's lineage, and of the `parent` that it branched from. None before release 0.4.0."""
+        """Return the lineage of the topology's state, or None if Nimbus is older than 0.4.0."""
         return self._call(GetVersions(self.name), Versions).lineage
 
     def table_notes(self) -> list[str]:
@@ -301,6 +301,8 @@ class Running:
         Spouts pause until no tuple is in flight, for at most `wait_s` seconds (default: the message timeout). Any
         tuples still in flight after that are included in the file. The topology then resumes. Another topology can
         start from the file with `submit(topology, start_from=path)`, on this or another cluster.
+
+        The result has the `number` of the checkpoint that was saved, and its time `at`, in seconds since 1970.
         """
         token = secrets.token_hex(16)
         found = self._save(check_path(path), check_seconds(in_seconds(wait_s)), token)
@@ -502,8 +504,8 @@ class Running:
         A row that is late for its component stays a dead letter. With `out_of_order`, an `in_order` bolt processes such
         rows at once instead.
 
-        Unless you pass `force`, this raises NeedsConsent if the rows would reach a keyed sink, where they could
-        overwrite newer ones, or if some of them predate a deploy that re-read the sources.
+        Unless you pass `force`, this raises Refused, with the code "needs_consent", if the rows would reach a keyed
+        sink, where they could overwrite newer ones, or if some of them predate a deploy that re-read the sources.
         """
         started_over_at = self._call(GetVersions(self.name), Versions).started_over_at
         return self._letters(component).replay(force, self._clock.now, started_over_at, bool(out_of_order))

@@ -16,11 +16,11 @@ IDLE_REQUESTS = 4
 
 
 class Tap(Iterator[TappedTuple]):
-    """Iterate over it to get tuples as they arrive.
+    """An iterator that yields a `TappedTuple` for each tuple as it arrives, returned by `Running.tap`.
 
-    `left_out` counts tuples that workers did not send because there were more than 100 in a second. `unread` counts
-    tuples that they did not even check, because the tap had already used a tenth of their time. The workers end the tap
-    soon after the last request.
+    `left_out` counts the tuples that workers did not send, because there were more than 100 in a second. `unread`
+    counts those that they did not check, because the tap had already used a tenth of their time. The workers end the
+    tap soon after you stop iterating.
     """
 
     def __init__(
@@ -56,7 +56,7 @@ class Tap(Iterator[TappedTuple]):
         return self._found.popleft()
 
     def arrived(self) -> list[TappedTuple]:
-        """The tuples that have arrived so far, without waiting."""
+        """Return the tuples that have arrived so far, without waiting."""
         self._receive(self._request())
         found, self._found = list(self._found), deque()
         return found

@@ -16,7 +16,11 @@ SPOUT, RETURN = "requests", "return"
 
 @dataclass
 class Step:
-    """Returned by `add_bolt`. Its grouping, shuffle by default, applies to the tuples of the step before it."""
+    """A bolt in a DRPC chain, returned by `add_bolt`. Call a method to set how it receives the previous step's tuples.
+
+    The methods work as in `BoltDeclarer`, and record their choice in `grouping` and `arguments`. `name` is the name of
+    the component, which runs `bolt` with `parallelism` executors.
+    """
 
     name: str
     bolt: Bolt
@@ -25,21 +29,27 @@ class Step:
     arguments: tuple[object, ...] = ()
 
     def shuffle_grouping(self) -> None:
+        """Spread tuples evenly over the tasks. This is the default."""
         self._group("shuffle_grouping")
 
     def local_or_shuffle_grouping(self) -> None:
+        """Spread tuples over the tasks in the emitter's own worker, if it has any."""
         self._group("local_or_shuffle_grouping")
 
     def fields_grouping(self, fields: Sequence[str]) -> None:
+        """Send tuples with equal values of `fields` to the same task."""
         self._group("fields_grouping", fields)
 
     def all_grouping(self) -> None:
+        """Send every tuple to all tasks."""
         self._group("all_grouping")
 
     def global_grouping(self) -> None:
+        """Send every tuple to the task with the lowest id."""
         self._group("global_grouping")
 
     def custom_grouping(self, grouping: CustomGrouping) -> None:
+        """Route tuples with your own `grouping`."""
         self._group("custom_grouping", grouping)
 
     def _group(self, grouping: str, *arguments: object) -> None:

@@ -26,7 +26,7 @@ class Split(NamedTuple):
 
 
 class JoinedLines(Sequence[bytes]):
-    """Complete lines that are split only on demand. SQL parses `data` in a single pass."""
+    """A sequence of the complete lines in `data`. It is split only on demand, so SQL can parse it in one pass."""
 
     def __init__(self, data: bytes) -> None:
         self.data = data

@@ -16,7 +16,7 @@ CHARACTERS_MAX: Final = 100
 
 
 class Counter:
-    """Something that only grows, such as the number of orders. The sum over all tasks survives restarts."""
+    """A metric that only increases, returned by `TopologyContext.counter`. Its total survives restarts."""
 
     def __init__(self) -> None:
         self.value: float = 0
@@ -29,25 +29,25 @@ class Counter:
 
 
 class Gauge:
-    """Something that goes up and down, such as a temperature. Each task reports its last value."""
+    """A metric that can go up and down, returned by `TopologyContext.gauge`. Each task reports its last value."""
 
     def __init__(self) -> None:
         self.value = 0.0
         self.is_set = False
 
     def set(self, value: float) -> None:
-        """Set the current value."""
+        """Set the gauge to `value`."""
         self.value, self.is_set = float(value), True
 
 
 class Observations:
-    """The distribution of something, such as the price of an order: quantiles over all tasks, accurate to 2 %."""
+    """A histogram, returned by `TopologyContext.histogram`. Its quantiles cover all tasks, and are accurate to 2%."""
 
     def __init__(self) -> None:
         self.values = Histogram()
 
     def observe(self, value: float) -> None:
-        """Add a value, which must not be negative."""
+        """Record `value`. Raises UsageError if it is negative."""
         if not value >= 0:
             raise UsageError(f"a histogram cannot record {value!r:.60}", "Values must be 0 or greater")
         self.values.add(float(value), 1)

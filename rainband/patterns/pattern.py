@@ -40,7 +40,7 @@ class Pattern:
 
     >>> log = [{"user": "ann", "ok": ok, "at": at} for at, ok in enumerate([False, False, True])]
     >>> logins = StreamBuilder("logins").source(log, event_time="at").key_by("user")
-    >>> guessed = Pattern("failures", lambda one: not one["ok"], times=2).then("success", lambda one: one["ok"])
+    >>> guessed = Pattern("failures", lambda row: not row["ok"], times=2).then("success", lambda row: row["ok"])
     >>> [match.key for match in run_stream(logins.match(guessed, within_s=60, lateness_s=0))]
     ['ann']
     """

@@ -143,32 +143,37 @@ class PacedCheckpoint(Record, frozen=True, tag="paced_checkpoint"):
 
 
 class CheckpointSummary(Record, frozen=True):
-    """A checkpoint, for people. `at` is wall time, and `under_way` counts the in-flight tuples saved with the state.
-
-    `dropped` is the reason why it never became complete, or '' if it did.
-    """
+    """The time, duration and size of one checkpoint."""
 
     number: int
+    """The sequence number."""
     at: float
+    """When it was taken, in seconds since 1970."""
     took_s: float = 0.0
+    """How long the slowest worker took to write its part."""
     bytes: int = 0
+    """The number of bytes that it wrote."""
     under_way: int = 0
+    """The number of in-flight tuples that were saved with the state."""
     dropped: str = ""
+    """Why it never completed, or an empty string if it did."""
 
 
 class CheckpointStatistics(Record, frozen=True):
-    """The checkpoints of a topology. `completed` and `dropped` count since this Nimbus leads.
-
-    `age_s` is the age of the `last` one, or the uptime of the topology before the first. `total_bytes` is about the
-    size of all files that it needs.
-    """
+    """The progress of a topology's checkpoints."""
 
     interval_s: float
+    """The setting `topology.checkpoint.interval.secs`."""
     age_s: float
+    """The age of the last checkpoint or, before the first, the topology's uptime."""
     completed: int = 0
+    """The number of checkpoints that have completed under the current Nimbus leader."""
     dropped: int = 0
+    """The number of checkpoints that never completed, over the same period."""
     last: CheckpointSummary | None = None
+    """The last complete checkpoint, or None before the first."""
     total_bytes: int = 0
+    """The approximate size of all files that the last checkpoint needs."""
 
 
 EVERYTHING = "*"  # among what is dropped: the successor starts like a new topology

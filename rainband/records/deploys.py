@@ -72,21 +72,24 @@ class LoadResult(Record, frozen=True):
 
 
 class Outcome(Record, frozen=True):
-    """What a deploy does with one component. `result` is "continues", "starts over", "keeps nothing", "dropped" or
-    "refused". A refusal has a `fix`, and the component "" if it concerns the whole topology.
-
-    `why` is for people. `reason` is for programs: "no_position", "from_beginning", "without_state",
-    "changed_expressions", "state_mismatch", "no_state", or "" if the result needs no further distinction. For SQL,
-    `step` is the table or view that the component belongs to, and `keeps_step_state` is set if it holds its state.
-    """
+    """What a deploy would do with one component, as `Client.dry_run` reports it."""
 
     component: str
+    """The component's name, or an empty string for a refusal that concerns the whole topology."""
     result: str
+    """One of "continues", "starts over", "keeps nothing", "dropped" or "refused"."""
     why: str = ""
+    """The explanation, for people."""
     fix: str = ""
+    """How to resolve a refusal."""
     reason: str = ""
+    """The explanation, for programs: "no_position", "from_beginning", "without_state", "changed_expressions",
+    "state_mismatch", "no_state", or an empty string if `result` says it all.
+    """
     step: str = ""
+    """The SQL table or view that the component belongs to, if any."""
     keeps_step_state: bool = False
+    """Whether the component holds the state of that `step`."""
 
 
 class Submission(Record, frozen=True):
@@ -100,19 +103,22 @@ class Submission(Record, frozen=True):
 
 
 class Version(Record, frozen=True):
-    """One version of a topology. The first has the `number` 1, and each replace or rollback makes the next.
-
-    `started_at` and `ended_at` are wall time; the running version has not ended. `code` is the digest of its bundle.
-    `has_savepoint`: its state at its end is kept. `rollback_to` is the version whose code it runs again, or 0.
-    """
+    """One version of a topology. Each deploy or rollback creates a new one."""
 
     number: int
+    """The version number, starting at 1."""
     topology_id: str
+    """The topology's id while this version ran."""
     started_at: float
+    """When it started, in seconds since 1970."""
     ended_at: float | None
+    """When it ended, or None for the running version."""
     code: str
+    """The digest of its code bundle."""
     has_savepoint: bool
+    """Whether its final state is kept, which `rollback(with_state=True)` requires."""
     rollback_to: int
+    """The version whose code it runs again if it is a rollback, or else 0."""
 
 
 class KeptVersion(Record, frozen=True):

@@ -8,7 +8,11 @@ from rainband.records.record import Record
 
 
 class Verdict(StrEnum):
-    """DEGRADED: it works, but gives up some rows or falls behind. FAILING: it does not do its job."""
+    """The overall health of a topology.
+
+    A DEGRADED topology works, but is falling behind or failing to process some rows. A FAILING one is not doing its
+    job.
+    """
 
     HEALTHY = "healthy"
     DEGRADED = "degraded"
@@ -16,11 +20,14 @@ class Verdict(StrEnum):
 
 
 class Hint(Record, frozen=True):
-    """The parts of a cure that ends by pointing to a command, such as `rainband errors`. Pages show a link instead."""
+    """A suggested fix that ends with a command to run, split into its parts. The web UI shows it as a link."""
 
     command: str
+    """The subcommand of `rainband`, such as "errors"."""
     arguments: tuple[str, ...] = ()
+    """The arguments of the command."""
     advice: str = ""
+    """The text that precedes the command."""
 
 
 def see(command: str, *arguments: str, advice: str = "") -> Hint:
@@ -34,16 +41,24 @@ def text_of(cure: str | Hint) -> str:
 
 
 class Finding(Record, frozen=True):
-    """One reason why a topology is not healthy. `kind` is for programs, `text` and `cure` are for people."""
+    """One reason why a topology is not healthy."""
 
     verdict: Verdict
+    """How severe it is."""
     kind: str
+    """The kind of problem, for programs, such as "growing_lag"."""
     text: str
+    """The explanation, for people."""
     cure: str = ""
+    """The suggested fix, if there is one."""
     component: str = ""
+    """The component that is affected, if there is one."""
     hint: Hint | None = None
-    rows: int = 0  # how many rows it has affected in the last minute, if they are counted
-    rollback_to: int = 0  # the version before the deploy with which its errors began, if they did
+    """The parts of `cure`, if it ends with a command to run."""
+    rows: int = 0
+    """The number of rows affected in the last minute, if they are counted."""
+    rollback_to: int = 0
+    """The version to roll back to if the errors began with a deploy, or else 0."""
 
     @classmethod
     def of(
@@ -53,7 +68,9 @@ class Finding(Record, frozen=True):
 
 
 class Health(Record, frozen=True):
-    """The `verdict` is that of the worst finding, which comes first."""
+    """The health of a topology, as `rainband health` shows it."""
 
     verdict: Verdict = Verdict.HEALTHY
+    """The verdict of the most severe finding, or HEALTHY if there is none."""
     findings: tuple[Finding, ...] = ()
+    """The reasons why it is not healthy, most severe first."""

@@ -16,26 +16,37 @@ from rainband.records.record import Record
 
 
 class ErrorRecord(Record, frozen=True):
-    """An error of user code, or of a tuple in transit, as shown by `rainband errors`.
+    """An error in user code or in the delivery of a tuple, as `rainband errors` shows it.
 
-    It stands for `count` errors with the same `cause` (such as "ValueError in parse.py:33"). The first came at
-    `first_at` (0: at `at`); all other fields describe the newest. `count` is 0 for a record that explains many errors
-    without being one itself, for example that a bolt fails every row.
+    Repeated errors with the same `cause` share one record, whose fields describe the newest.
     """
 
     component: str
+    """The component in which it occurred."""
     task: int
+    """The id of the task."""
     host: str
+    """The worker's host."""
     port: int
+    """The worker's port."""
     at: float
+    """When it occurred, in seconds since 1970."""
     error: str
+    """The error message."""
     traceback: str = ""
+    """The Python traceback, if there is one."""
     tuple: str = ""
+    """The tuple that was being processed, as text, if there was one."""
     count: int = 1
+    """The number of errors that the record stands for. It is 0 for a notice, such as that a bolt fails every row."""
     cause: str = ""
+    """What the repeated errors have in common, such as "ValueError in parse.py:33"."""
     first_at: float = 0.0
-    code: str = ""  # for programs: "service" or "bug" for an exception, or the name of a notice
-    is_new: bool | None = None  # it began with the last deploy. None if Nimbus knows no earlier version's errors
+    """When the first of them occurred, or 0 if that is `at`."""
+    code: str = ""
+    """The kind of record, for programs: "service" or "bug" for an exception, or the code of a notice."""
+    is_new: bool | None = None
+    """Whether it began with the last deploy, or None if Nimbus does not know the previous version's errors."""
 
 
 class HeldErrors(Record, frozen=True):
@@ -48,12 +59,16 @@ class HeldErrors(Record, frozen=True):
 
 
 class StreamCount(Record, frozen=True):
-    """How many tuples one component sent on one stream."""
+    """The number of tuples that one component has sent on one stream."""
 
     component: str
+    """The component that emits."""
     stream: str
+    """The name of the stream."""
     emitted: int = 0
+    """Tuples emitted on it."""
     transferred: int = 0
+    """Tuples sent to other tasks, counted once for each receiver."""
 
 
 class EdgeCount(Record, frozen=True):
@@ -71,30 +86,33 @@ class EdgeCount(Record, frozen=True):
 
 
 class EventClock(Record, frozen=True):
-    """The event time of a task, in seconds since 1970, or None before the first row that has a time.
-
-    `held_by` is what it waits for: a component upstream or, at a spout, a partition or a row in flight. It has stood
-    still for `still_s` seconds. `due` is the event time of a bolt's next window end, timer or ordered tuple.
-    """
+    """The watermark of a task or component, and what holds it back."""
 
     clock: float | None = None
+    """The watermark in seconds since 1970, or None before the first row with an event time."""
     held_by: str = ""
+    """What it is waiting for: an upstream component or, for a spout, a partition or its rows in flight."""
     still_s: float = 0.0
+    """The time since it last advanced."""
     due: float | None = None
-    held_by_partition: bool | None = None  # None from workers before 0.6.0
+    """The event time of a bolt's next window end, timer or ordered tuple, or None."""
+    held_by_partition: bool | None = None
+    """Whether `held_by` names a partition, or None from workers before 0.6.0."""
 
 
 class StateSize(Record, frozen=True):
-    """The size of a StatefulBolt's state: keys, windows, timers, and `tuples` that wait for their time (`in_order`).
-
-    `bytes` is an estimate of the size of all rows in a checkpoint, based on recently written rows.
-    """
+    """The size of a StatefulBolt's state."""
 
     keys: int = 0
+    """The number of keys."""
     bytes: int = 0
+    """The size in a checkpoint, estimated from recently written rows."""
     windows: int = 0
+    """The number of open windows."""
     timers: int = 0
+    """The number of timers that are set."""
     tuples: int = 0
+    """The number of tuples that `in_order` buffers until the watermark reaches them."""
 
 
 class TaskCount(Record, frozen=True):
@@ -144,11 +162,11 @@ class TaskCount(Record, frozen=True):
         float, measures.Counter("Time held back by full targets or, for a spout, by the pending limit")
     ] = 0.0
     concurrency: Annotated[
-        int, measures.Custom("How many calls may run at once, or 0 if they run on the worker's loop")
+        int, measures.Custom("The maximum number of concurrent calls, or 0 unless they are async or blocking")
     ] = 0
     hot_keys: Annotated[
         dict[str, float],
-        measures.Custom("The most frequent keys, with their shares of the latest tuples", is_stripped=True),
+        measures.Custom("The most frequent keys, with their fractions of recent tuples", is_stripped=True),
     ] = {}
     counters: Annotated[
         dict[str, int | float], measures.Custom("User-defined counters", is_cumulative=True, is_stripped=True)
@@ -163,16 +181,16 @@ class TaskCount(Record, frozen=True):
         int, measures.Counter("Rows that arrived too late for the component", export="component", is_merged=False)
     ] = 0
     late_by_s: Annotated[float, measures.Highest("How far the latest late row was behind the watermark")] = 0.0
-    outage: Annotated[str, measures.Text("Why the task cannot work at the moment")] = ""
+    outage: Annotated[str, measures.Text("The reason for the current outage, if there is one")] = ""
     call_s: Annotated[float, measures.Highest("The age of a sink's `write` that has not returned yet")] = 0.0
     evicted: Annotated[int, measures.Counter("Stored dead letters and late rows that made room for newer ones")] = 0
     row_age_s: Annotated[float, measures.Highest("The age of the oldest row in flight, or in a batch of a sink")] = 0.0
-    call_age_s: Annotated[float, measures.Highest("The age of the oldest call outside the worker's loop")] = 0.0
-    longest_call_s: Annotated[float | None, measures.Highest("The longest time that such a call took to return")] = None
+    call_age_s: Annotated[float, measures.Highest("The age of the oldest async or blocking call")] = 0.0
+    longest_call_s: Annotated[float | None, measures.Highest("The longest that an async or blocking call took")] = None
     letters_replayed: Annotated[int, measures.Counter("Stored dead letters that were replayed")] = 0
-    degraded: Annotated[str, measures.Text("What the task passed to `report_degraded`")] = ""
-    throttled: Annotated[bool, measures.Flag("Its input waits for a rate limit", is_stripped=True)] = False
-    refused: Annotated[str, measures.Text("The latest error with which a service asked it to wait")] = ""
+    degraded: Annotated[str, measures.Text("The reason that was passed to `report_degraded`")] = ""
+    throttled: Annotated[bool, measures.Flag("Whether input waits for a rate limit", is_stripped=True)] = False
+    refused: Annotated[str, measures.Text("The latest error by which a service asked it to back off")] = ""
     delay: Annotated[
         dict[int, int], measures.Histogram("A sink's delays from reading a row to writing its result")
     ] = {}
@@ -181,7 +199,7 @@ class TaskCount(Record, frozen=True):
     ] = ""
     held_up: Annotated[str, measures.Text("Why results or input are waiting for a few rows", length_max=2000)] = ""
     advice: Annotated[
-        str, measures.Custom("The options that would end its waiting", merge_with=join_distinct, is_stripped=True)
+        str, measures.Custom("The options that would end a wait or outage", merge_with=join_distinct, is_stripped=True)
     ] = ""
     outage_kind: Annotated[str, measures.Custom('Either "service", if waiting may end the outage, or "bug"')] = ""
     held_results: Annotated[
@@ -190,9 +208,9 @@ class TaskCount(Record, frozen=True):
     dead_letter_errors: Annotated[
         tuple[str, ...], measures.Custom("The exception classes on which rows used up their retries", merge_with=unite)
     ] = ()
-    slow_state: Annotated[str, measures.Text("Which state is costly, and what to use instead", length_max=2000)] = ""
+    slow_state: Annotated[str, measures.Text("Which state is slow to copy, and the fix", length_max=2000)] = ""
     bad_row_errors: Annotated[
-        tuple[str, ...], measures.Custom("Those of the dead_letter_errors that may mean a bad row", merge_with=unite)
+        tuple[str, ...], measures.Custom("The `dead_letter_errors` that may indicate a bad row", merge_with=unite)
     ] = ()
     calls_in_flight: Annotated[int, measures.Level("Async or blocking calls that have not returned yet")] = 0
 
@@ -282,10 +300,12 @@ class WorkerHeartbeat(Record, frozen=True):
 
 
 class DiskSpace(Record, frozen=True):
-    """The file system of a daemon's state directory."""
+    """The space on the file system that holds a daemon's state directory."""
 
     free_bytes: int
+    """The free space."""
     total_bytes: int
+    """The size of the file system."""
 
 
 CLEANUP_CUT_OFF = "cleanup_cut_off"  # the code of a `SlotProcess.cut_off`

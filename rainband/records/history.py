@@ -9,7 +9,7 @@ from rainband.records.statistics import Latency
 
 
 class ComponentPoint(Record, frozen=True):
-    """One component during the time of a HistoryPoint. Its fields mean the same as there."""
+    """The metrics of one component during the period of a `HistoryPoint`."""
 
     emitted: int = 0
     executed: int = 0
@@ -17,34 +17,51 @@ class ComponentPoint(Record, frozen=True):
     errors: int = 0
     queued: int = 0
     busy: float = 0.0
+    """The fraction of time spent in user code."""
     blocked: float = 0.0
+    """The fraction of time held back by back-pressure or the pending limit."""
     p50_s: float = 0.0
+    """The median of its latency."""
     p99_s: float = 0.0
+    """The 99th percentile of its latency."""
 
 
 class HistoryPoint(Record, frozen=True):
-    """What a topology did in the `seconds` up to `at` (wall time).
+    """The metrics of a topology during one period of its history. Counts cover only that period.
 
-    `pending`, `lag` and `queued` are the values at the end. `latency_buckets` is the histogram of complete latencies
-    (see rainband/metrics/histogram.py). If several points were joined, a p99 is the highest of theirs.
-    `deployed_at` is set if a new version was submitted in that time.
+    Where several points were merged into one, a 99th percentile is the highest of theirs.
     """
 
     at: float
+    """The end of the period, in seconds since 1970."""
     seconds: float = 0.0
+    """The length of the period."""
     emitted: int = 0
+    """Tracked rows that the spouts emitted."""
     acked: int = 0
+    """Rows whose whole tuple tree was acked."""
     failed: int = 0
+    """Rows whose tuple tree failed or timed out."""
     dead_letters: int = 0
+    """Rows that were dead-lettered."""
     lost: int = 0
+    """Rows that were pending when their spout died, and that it does not reread."""
     errors: int = 0
+    """Errors in user code."""
     pending: int = 0
+    """Rows that were neither acked nor failed at the end of the period."""
     lag: int | None = None
+    """Rows waiting in the sources at the end of the period, if known."""
     latency: Latency = Latency()
+    """The latency from emit to the last ack."""
     latency_buckets: dict[int, int] = {}
+    """The histogram behind `latency`, as counts by bucket."""
     components: dict[str, ComponentPoint] = {}
+    """The metrics of each component, by name."""
     late: int = 0
+    """Rows that arrived too late."""
     deployed_at: float | None = None
+    """When a new version was submitted, if that happened in this period."""
 
 
 class History(Record, frozen=True, tag="history"):

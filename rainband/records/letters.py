@@ -11,65 +11,77 @@ EXAMPLES_MAX = 3
 
 
 class StoredLetter(Record, frozen=True):
-    """A row that `component` gave up at `at` (wall time), because of `error`. Ids sort by age.
-
-    `source` emitted it on `stream`, with the event `time`. `origin` is its place in a file or topic, or else that
-    stream. `values` are by field, as JSON would show them. A window or timer has its key there, and its `state`. A
-    `late` row would have been kept with a `lateness_s` of `lateness_needed_s`.
-    """
+    """A stored dead letter or late row."""
 
     id: str
+    """A unique id. Ids sort by age."""
     at: float
+    """When it was stored, in seconds since 1970."""
     component: str
+    """The component that could not process it."""
     task: int
+    """The id of the task that stores it."""
     error: str
+    """Why it was dead-lettered, or why it is late."""
     source: str
+    """The component that emitted the row."""
     stream: str
+    """The stream on which the row was emitted."""
     origin: str
+    """The row's location in a file or topic, or else the component and stream that it came from."""
     values: dict[str, Any]
+    """The row's values by field, in their JSON form. For a window or a timer, this is its key."""
     retries: int = 0
+    """The number of times that it was retried."""
     time: float | None = None
+    """The row's event time, if it has one."""
     state: dict[str, Any] | None = None
+    """The state of a dead-lettered window or timer, or None for a row."""
     late: bool = False
+    """Whether it is a late row instead of a dead letter."""
     lateness_needed_s: float | None = None
+    """The `lateness_s` that would have kept a late row."""
 
 
 class LetterGroup(Record, frozen=True):
-    """The `count` stored letters of one `component` with the same error.
-
-    `pattern` is that error with "…" in place of numbers and quoted values. `examples` are a few, newest first.
-    """
+    """The stored dead letters or late rows of one component that have the same error."""
 
     component: str
+    """The component's name."""
     pattern: str
+    """The error, with "…" in place of numbers and quoted values."""
     count: int
+    """The number of rows in the group."""
     examples: tuple[StoredLetter, ...] = ()
+    """Up to three of them, newest first."""
 
 
 class StoredLetters(Record, frozen=True):
-    """The oldest or the newest `letters` of the `kept` ones, in either case oldest first.
-
-    `evicted` dead letters and late rows had to make room for newer ones. The letters of `silent` workers (`host:port`)
-    are missing. With `by_error`, `groups` has the 20 most frequent errors of all kept letters, largest first.
-    """
+    """The stored dead letters or late rows that `Running.dead_letters` returns."""
 
     letters: tuple[StoredLetter, ...] = ()
+    """The selected rows, oldest first."""
     kept: int = 0
+    """The number of stored rows, including those beyond the `limit`."""
     evicted: int = 0
+    """The number of dead letters and late rows that were evicted to make room for newer ones."""
     silent: tuple[str, ...] = ()
+    """The workers (`host:port`) that did not respond. Their rows are missing."""
     groups: tuple[LetterGroup, ...] = ()
+    """With `by_error`, the 20 most frequent errors among all stored rows, most frequent first."""
 
 
 class Replayed(Record, frozen=True):
-    """How many dead letters were `replayed`, and how many are `left` in the store, for these `reasons`.
-
-    Of those that are left, `late` ones are behind the watermark of their component.
-    """
+    """The result of `Running.replay_dead_letters`."""
 
     replayed: int = 0
+    """The number of dead letters that were replayed."""
     left: int = 0
+    """The number that could not be replayed, and are still stored."""
     reasons: tuple[str, ...] = ()
+    """Why they could not be replayed."""
     late: int = 0
+    """How many of those that are left are behind their component's watermark."""
 
 
 class AskLetters(Record, frozen=True, tag="ask_letters"):

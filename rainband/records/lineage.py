@@ -8,19 +8,18 @@ from rainband.records.record import Record
 
 
 class Lineage(Record, frozen=True):
-    """One line of state. Deploys, rollbacks and restores keep its `id`.
-
-    `parent` is the id of the lineage that it has branched from, with `submit --from` or `restore --start-over`.
-    `run` grows with each new topology id in the line, on whichever cluster.
-    `incomplete` are the SQL steps whose state lacks rows of their table, because a deploy has added or dropped them.
-    `suspect` are the sinks whose tables may be wrong, because the topology has gone back to an older state.
-    """
+    """The identity of a topology's state, which stays the same across deploys, rollbacks and restores."""
 
     id: str
+    """The id of the lineage."""
     parent: str = ""
+    """The id of the lineage that it branched from, with `submit --from` or `restore --start-over`."""
     run: int = 0
+    """A number that increases with each new topology id in the lineage, on any cluster."""
     incomplete: tuple[str, ...] = ()
+    """The SQL steps whose state lacks rows of their table, because a deploy added or dropped them."""
     suspect: tuple[str, ...] = ()
+    """The sinks whose tables may be wrong, because the topology has gone back to an older state."""
 
 
 def lineage_id(*origin: str) -> str:

@@ -10,10 +10,12 @@ from rainband.records.tallies import Tally
 
 
 class Slot(Record, frozen=True, order=True):
-    """A place for one worker. `port` is also the port on which the worker receives data."""
+    """A place for one worker on a supervisor."""
 
     supervisor: str
+    """The supervisor's id."""
     port: int
+    """The port that identifies the slot, and on which its worker receives data."""
 
 
 class Executor(Record, frozen=True, order=True):
@@ -33,8 +35,15 @@ class Placement(Record, frozen=True):
 
 
 class TopologyStatus(StrEnum):
-    """The life of a topology. WAITING: accepted, but there are fewer free slots than it needs. REPLACING: it ends, and
-    a new version takes its place. SAVING: its spouts pause while a savepoint is taken.
+    """The stage of a topology's life cycle.
+
+    - ACTIVE: its spouts are running.
+    - INACTIVE: its spouts are paused.
+    - WAITING: it was accepted, but needs more free slots.
+    - REBALANCING: its workers or executors are being changed.
+    - SAVING: its spouts are paused while a savepoint is taken.
+    - REPLACING: it is ending, and a new version will take its place.
+    - KILLED: it is being removed.
     """
 
     ACTIVE = "ACTIVE"

@@ -42,27 +42,35 @@ class LoopBlocked(Record, frozen=True, tag="loop_blocked"):
 
 
 class StuckAt(Record, frozen=True):
-    """What keeps a marker from going on. It may be below the marker, or beside it in its `worker` (`host:port`)."""
+    """The task that holds up a probe's marker. It may be downstream of the marker, or in the same worker."""
 
     component: str
+    """The task's component."""
     task: int
+    """The task's id."""
     worker: str
+    """The task's worker, as `host:port`."""
     why: str
+    """What the marker is waiting for."""
 
 
 class ProbedPath(Record, frozen=True):
-    """One way from a spout to a last bolt. `hops_s` has the time to each further component that the marker has passed,
-    through its slowest task. `latency_s` is their sum, or None if the marker is `stuck`.
-    """
+    """The result of a probe for one path from a spout to a last bolt."""
 
     components: tuple[str, ...]
+    """The components on the path, starting with the spout."""
     hops_s: tuple[float, ...] = ()
+    """The time that the marker took to each further component that it passed, through the slowest task."""
     latency_s: float | None = None
+    """The sum of `hops_s`, or None if the marker is stuck."""
     stuck: StuckAt | None = None
+    """Where the marker is stuck, if it is."""
 
 
 class Probe(Record, frozen=True):
-    """`ok`: the markers have come to the end of all paths."""
+    """The result of `Running.probe`."""
 
     ok: bool
+    """Whether the markers reached the end of every path."""
     paths: tuple[ProbedPath, ...] = ()
+    """The result for each path."""

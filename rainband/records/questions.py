@@ -88,16 +88,18 @@ class StacksText(Record, frozen=True, tag="stacks_text"):
 
 
 class TappedTuple(Record, frozen=True):
-    """A tuple that `task` received or emitted at `at` (wall time). `source` emitted it on `stream`.
-
-    `values` are by field. Values that cannot be sent become text, long ones are cut, and masked ones are `***`.
-    """
+    """A tuple that a `Tap` has seen."""
 
     at: float
+    """When it was seen, in seconds since 1970."""
     task: int
+    """The id of the task that received or emitted it."""
     source: str
+    """The component that emitted it."""
     stream: str
+    """The stream on which it was emitted."""
     values: dict[str, Any]
+    """The values by field. Unserializable ones become text, long ones are cut, and masked ones are `***`."""
 
 
 class TappedTuples(Record, frozen=True, tag="tapped_tuples"):
@@ -149,19 +151,25 @@ class CurrentLogLevel(Record, frozen=True, tag="log_level_set"):
 
 
 class ProfiledStack(Record, frozen=True):
-    """The `component` was at this place `count` times. `frames` are lines of code, the callback first."""
+    """One call stack in a `Profile`."""
 
     component: str
+    """The component whose code was running."""
     frames: tuple[str, ...]
+    """The lines of code, starting with the callback."""
     count: int
+    """The number of samples with this stack."""
 
 
 class Profile(Record, frozen=True, tag="profile"):
-    """The stacks of user code in `samples` samples, most frequent first."""
+    """The result of `Running.profile`."""
 
     token: Token = ""
+    """The id of the request that a worker answers. It is empty in the merged result."""
     samples: int = 0
+    """The number of samples that each worker took."""
     stacks: tuple[ProfiledStack, ...] = ()
+    """The stacks of user code in those samples, most frequent first."""
 
 
 class SinkRows(Record, frozen=True, tag="sink_rows"):
@@ -203,30 +211,42 @@ class GetAnswers(Record, frozen=True, tag="get_answers"):
 
 
 class TracedTuple(Record, frozen=True):
-    """A tuple that keeps a row pending: where it is, and `why` it waits there. `worker` is `host:port pid N`."""
+    """An unfinished tuple that keeps a row pending."""
 
     component: str
+    """The component at which it waits, or an empty string between two workers."""
     task: int
+    """The id of the task at which it waits."""
     worker: str
+    """The task's worker, as `host:port pid N`."""
     why: str
+    """What it is waiting for."""
 
 
 class TracedRow(Record, frozen=True):
-    """A row that has been pending for `age_s` seconds, the spout task that emitted it, and everything it waits for."""
+    """A pending row in a `Trace`."""
 
     component: str
+    """The spout that emitted it."""
     task: int
+    """The id of the spout's task."""
     worker: str
+    """The task's worker, as `host:port pid N`."""
     message_id: str
+    """The row's message id, as text."""
     age_s: float
+    """How long it has been pending."""
     waits_for: tuple[TracedTuple, ...] = ()
+    """The unfinished tuples of its tree."""
 
 
 class Trace(Record, frozen=True):
-    """The rows that have been pending the longest, oldest first. `silent` workers (`host:port`) did not answer."""
+    """The result of `Running.trace`."""
 
     rows: tuple[TracedRow, ...] = ()
+    """The rows that have been pending the longest, oldest first."""
     silent: tuple[str, ...] = ()
+    """The workers (`host:port`) that did not respond."""
 
 
 class Answers(Record, frozen=True, tag="answers"):

@@ -16,23 +16,38 @@ CUT_SHORT = "the wait ended while tuples were in flight, and those that no spout
 
 
 class TopologySummary(Record, frozen=True, tag="topology"):
-    """One row of `rainband list`. `drained`: its spouts have finished, and everything is processed."""
+    """The status and size of one topology, as `rainband list` shows them."""
 
     name: str
+    """The topology's name."""
     topology_id: str
+    """The id of the running version. Each submit or deploy has a new one."""
     status: TopologyStatus
+    """The stage of its life cycle."""
     workers: int
+    """The number of workers that it needs."""
     executors: int
+    """The number of executors, including those of system components such as ackers."""
     tasks: int
+    """The number of tasks, including those of system components."""
     uptime_s: float
+    """The time since this version was submitted."""
     slots_missing: int = 0
+    """The number of additional free slots that it needs."""
     due_s: float | None = None
+    """How much longer a kill or a rebalance waits for pending rows, or None if neither is waiting."""
     workers_running: int = 0
+    """The number of workers that are running."""
     plan: bytes = b""
+    """The serialized plan. Only `Running.summary` includes it."""
     assignment: Assignment | None = None
+    """The slot of each executor, in `placements`, and the `hosts`. Only `Running.summary` includes it."""
     drained: bool = False
-    resources: dict[str, float] = {}  # what all its executors ask for
-    is_copying: bool = False  # a rebalance copies its state, and has not paused its spouts yet
+    """Whether all spouts have finished and every row has been processed."""
+    resources: dict[str, float] = {}
+    """The resources that all its executors reserve, by name."""
+    is_copying: bool = False
+    """Whether a rebalance is copying its state, and has not paused the spouts yet."""
 
 
 class Topologies(Record, frozen=True, tag="topologies"):
@@ -43,38 +58,44 @@ class Topologies(Record, frozen=True, tag="topologies"):
 
 
 class Latency(Record, frozen=True):
-    """How long `count` things took, in seconds: half of them at most `p50_s`, 99 % at most `p99_s`. Accurate to 2 %."""
+    """The quantiles of a latency, in seconds and accurate to 2%. All fields are 0 if nothing was measured."""
 
     count: int = 0
+    """The number of measurements."""
     p50_s: float = 0.0
+    """The median."""
     p99_s: float = 0.0
+    """The 99th percentile."""
     p999_s: float = 0.0
+    """The 99.9th percentile."""
     max_s: float = 0.0
+    """The maximum."""
 
 
 class Distribution(Record, frozen=True):
-    """What a user's histogram has observed so far. Like Latency, but for any kind of value."""
+    """The quantiles of a user-defined histogram, accurate to 2%."""
 
     count: int = 0
+    """The number of observed values."""
     p50: float = 0.0
+    """The median."""
     p99: float = 0.0
+    """The 99th percentile."""
     p999: float = 0.0
+    """The 99.9th percentile."""
     max: float = 0.0
+    """The maximum."""
 
 
 class TaskStatistics(Record, frozen=True):
-    """One task, at `host`:`port` ('' and 0 while it runs nowhere). Statistics explains totals and rates.
-
-    `busy` and `blocked` are shares of the time, from 0 to 1. A task is busy while it runs user code. It is blocked
-    while it has work but is held back, by a target without room or, for a spout, by the limit of pending trees.
-    `hot_keys` are the most frequent keys of a fields grouping, each with its share of this task's tuples. `concurrency`
-    is how many of its calls may run at once outside the worker's loop, or 0 for a task that runs on the loop.
-    """
+    """The statistics of one task. Totals and rates cover the same periods as in `Statistics`."""
 
     task: int
     component: str
     host: str = ""
+    """The host of its worker, or an empty string while it is not running."""
     port: int = 0
+    """The port of its worker, or 0 while it is not running."""
     emitted: int = 0
     executed: int = 0
     acked: int = 0
@@ -83,11 +104,17 @@ class TaskStatistics(Record, frozen=True):
     pending: int = 0
     queued: int = 0
     emitted_per_s: float = 0.0
+    """Tuples emitted per second."""
     executed_per_s: float = 0.0
+    """Tuples executed, or calls to `next_tuple`, per second."""
     failed_per_s: float = 0.0
+    """Tuples failed per second."""
     busy: float = 0.0
+    """The fraction of time spent in user code, from 0 to 1."""
     blocked: float = 0.0
+    """The fraction of time in which it had work, but was held back by back-pressure or the pending limit."""
     latency: Latency = Latency()
+    """The duration of a bolt's calls, or a spout's latency from emit to ack."""
     hot_keys: dict[str, float] = {}
     concurrency: int = 0
     event_clock: EventClock | None = None
@@ -95,52 +122,50 @@ class TaskStatistics(Record, frozen=True):
 
 
 class WorkerLoad(Record, frozen=True):
-    """The load of the worker at `host`:`port`, in shares of the time.
-
-    `loop`: its tasks run user code, taking turns on one loop. `cpu`: the processors that it uses, more than 1 with
-    threads. `starved`: the loop has work but waits for a processor, because the machine has too few.
-    """
+    """The recent CPU load of one worker."""
 
     host: str
+    """The worker's host."""
     port: int
+    """The worker's port."""
     loop: float = 0.0
+    """The fraction of time that its event loop spends in user code, from 0 to 1."""
     cpu: float = 0.0
+    """The number of cores that it uses. With threads, this may exceed 1."""
     starved: float = 0.0
+    """The fraction of time in which the loop has work, but waits for a free core."""
 
 
 class EdgeStatistics(Record, frozen=True):
-    """One subscription of `target`. `blocked` is the share of time in which `source` waited for it.
-
-    `queued` is how long the first tuple of each batch waited in the queues of `target`.
-    """
+    """The traffic on one subscription, from a component's stream to a bolt."""
 
     source: str
+    """The component that emits."""
     stream: str
+    """The name of the stream."""
     target: str
+    """The bolt that subscribes."""
     tuples: int = 0
+    """The total number of tuples sent."""
     tuples_per_s: float = 0.0
+    """Tuples sent per second."""
     blocked: float = 0.0
+    """The fraction of time in which back-pressure from `target` held back `source`."""
     queued: Latency = Latency()
-    queued_totals: dict[int, int] = {}  # the histogram of all those times since the submit
+    """How long the first tuple of each batch waited in the queues of `target`."""
+    queued_totals: dict[int, int] = {}
+    """The histogram of all those waits since the submit, as counts by bucket."""
 
 
 class ComponentStatistics(Record, frozen=True):
-    """Sums over the tasks of one component. Statistics explains totals and rates.
+    """The statistics of one spout or bolt. Totals and rates cover the same periods as in `Statistics`.
 
-    `emitted` includes untracked tuples. For a spout, `executed` counts the calls of next_tuple. `latency` is that of a
-    bolt's calls, or of a spout's trees from emit to ack. `busy` and `blocked` are averages over the tasks. `lag` is
-    how many rows wait in the source, if the spout reports it in a gauge of that name. `raising` is how many tasks of a
-    spout pause, because their last `next_tuple` raised. `counters`, `gauges` (by task) and `histograms` are the
-    component's own. `event_clock` is the clock of the task furthest behind, and `state` the sum over all tasks. Both
-    are None if the tasks have none.
-
-    With `lateness_needed_s` as its lateness_s, none of this version's rows would have been `late`, except replayed dead
-    letters. It `got_replays` if some may have reached it. `outage` says why one of its tasks cannot work. `call_s` is
-    the age of a sink's oldest `write` that has not returned. `row_age_s`, `call_age_s` and `longest_call_s` are the
-    highest of its tasks: see TaskCount.
+    Counts are summed over its tasks, and include untracked tuples. An age is that of the oldest in any task, and a
+    message comes from the first task that has one.
     """
 
     component: str
+    """The component's name."""
     emitted: int = 0
     transferred: int = 0
     executed: int = 0
@@ -151,51 +176,80 @@ class ComponentStatistics(Record, frozen=True):
     queued: int = 0
     retrying: int = 0
     tasks: int = 0
+    """The number of its tasks."""
     kind: str = ""
+    """Either "spout" or "bolt"."""
     emitted_per_s: float = 0.0
+    """Tuples emitted per second."""
     executed_per_s: float = 0.0
+    """Tuples executed, or calls to `next_tuple`, per second."""
     failed_per_s: float = 0.0
+    """Tuples failed per second."""
     busy: float = 0.0
+    """The fraction of time spent in user code, averaged over the tasks."""
     blocked: float = 0.0
+    """The fraction of time held back by back-pressure or the pending limit, averaged over the tasks."""
     latency: Latency = Latency()
+    """The duration of a bolt's calls, or a spout's latency from emit to ack."""
     lag: int | None = None
+    """The number of rows waiting in a spout's source, or None unless it sets the gauge "lag"."""
     counters: dict[str, int | float] = {}
     gauges: dict[str, dict[int, float]] = {}
+    """User-defined gauges, by name and then by task id."""
     histograms: dict[str, Distribution] = {}
     event_clock: EventClock | None = None
+    """The watermark of the task that is furthest behind, or None if no task has one."""
     state: StateSize | None = None
     raising: int = 0
+    """The number of spout tasks that are backing off, because their last `next_tuple` raised an exception."""
     dead_letters: int = 0
     late: int = 0
     lateness_needed_s: float | None = None
+    """The `lateness_s` that would have kept this version's late rows, except for replayed dead letters."""
     outage: str = ""
     call_s: float = 0.0
     row_age_s: float = 0.0
     call_age_s: float = 0.0
     longest_call_s: float | None = None
     got_replays: bool = False
-    replays_late_for: tuple[str, ...] = ()  # where its dead letters may be late: bolts that wait for event time
-    is_sql: bool = False  # part of a query, whose lateness is the delay of its watermark
-    degraded: str = ""  # why one of its tasks works worse than it should
-    latency_totals: dict[int, int] = {}  # the histogram of all its latencies since the submit
-    histogram_totals: dict[str, dict[int, int]] = {}  # the buckets of `histograms`
-    throttled: bool = False  # its input waits for a rate limit
-    refused: str = ""  # the latest error with which a service has asked it to wait
-    delivery: str = ""  # of a sink: "exactly-once" or "at-least-once"
-    delay: Latency = Latency()  # of a sink: from reading a row to writing its result
-    delay_totals: dict[int, int] = {}  # the histogram of all its delays since the submit
-    held_up: str = ""  # why results or input are waiting for a few rows
-    advice: str = ""  # the options that would end its waiting
-    outage_kind: str = ""  # "service" if waiting may end the `outage`, or "bug"
-    held_results: int = 0  # tuples whose calls have succeeded, but whose results wait for an earlier tuple
-    dead_letter_errors: tuple[str, ...] = ()  # the exception classes that rows have used up their retries on
-    slow_state: str = ""  # which State takes most of a busy task's time to copy, and what to use instead
-    bad_row_errors: tuple[str, ...] = ()  # those of the `dead_letter_errors` that may mean a bad row
-    calls_in_flight: int = 0  # async or blocking calls that have not returned yet
+    """Whether replayed dead letters may have reached it."""
+    replays_late_for: tuple[str, ...] = ()
+    """The event-time bolts for which its dead letters may be late when they are replayed."""
+    is_sql: bool = False
+    """Whether it is part of a SQL query, whose lateness is the delay of its watermark."""
+    degraded: str = ""
+    latency_totals: dict[int, int] = {}
+    """The histogram of all its latencies since the submit, as counts by bucket."""
+    histogram_totals: dict[str, dict[int, int]] = {}
+    """The counts by bucket of each of the `histograms`."""
+    throttled: bool = False
+    refused: str = ""
+    delivery: str = ""
+    """A sink's delivery mode: "exactly-once" or "at-least-once"."""
+    delay: Latency = Latency()
+    delay_totals: dict[int, int] = {}
+    """The histogram of all its delays since the submit, as counts by bucket."""
+    held_up: str = ""
+    advice: str = ""
+    outage_kind: str = ""
+    held_results: int = 0
+    dead_letter_errors: tuple[str, ...] = ()
+    slow_state: str = ""
+    bad_row_errors: tuple[str, ...] = ()
+    calls_in_flight: int = 0
 
 
 class Cause(StrEnum):
-    """The kinds of limits that a diagnosis can name."""
+    """What limits a topology's throughput, according to its `Diagnosis`.
+
+    - STARTING, MISSING_WORKERS, PAUSED, FINISHED: it is not fully running, so there is no bottleneck to name.
+    - FAILING, DEGRADED: a fault, which the topology's health also reports.
+    - SLOW_SOURCE: nothing holds the spouts back. This includes a topology that keeps up with its input.
+    - SLOW_BOLT, SLOW_SINK: one component is the bottleneck.
+    - HOT_KEY: one task receives a large share of the tuples.
+    - FEW_WORKERS: the workers are saturated, but no single bolt is the cause.
+    - PENDING_LIMIT: the spouts wait at the pending limit, or for state on disk, although no worker is saturated.
+    """
 
     STARTING = "starting"
     MISSING_WORKERS = "missing_workers"
@@ -212,16 +266,22 @@ class Cause(StrEnum):
 
 
 class Diagnosis(Record, frozen=True):
-    """What limits a topology, and the cure, in words. `component`, `task` and `key` name the culprit, if there is one.
-    """
+    """What limits a topology's throughput, and what to do about it."""
 
     cause: Cause
+    """The kind of limit, for programs."""
     text: str
+    """The explanation, for people."""
     cure: str = ""
+    """The suggested fix, if there is one."""
     component: str = ""
+    """The component that is responsible, if there is one."""
     task: int = 0
+    """The id of the task with a hot key, or 0."""
     key: str = ""
+    """The hot key, if there is one."""
     hint: Hint | None = None
+    """The parts of `cure`, if it ends with a command to run."""
 
     @classmethod
     def of(cls, cause: Cause, text: str, cure: str | Hint, component: str = "") -> Diagnosis:
@@ -229,84 +289,130 @@ class Diagnosis(Record, frozen=True):
 
 
 class RebalanceOutcome(StrEnum):
-    """How the last rebalance ended. OK also applies before the first one, and while one is in progress."""
+    """How the last rebalance ended.
+
+    OK also applies before the first one, and while one is in progress. FAILED leaves the topology unchanged, and
+    `Statistics.scaling` has the reason. CUT_SHORT means that the workers restarted while tuples were in flight.
+    """
 
     OK = "ok"
-    FAILED = "failed"  # the topology is unchanged, and `Statistics.scaling` says why
-    CUT_SHORT = "cut_short"  # the workers restarted while tuples were in flight
+    FAILED = "failed"
+    CUT_SHORT = "cut_short"
 
 
 class Statistics(Record, frozen=True, tag="statistics"):
-    """What a running topology has done so far. emitted = acked + failed + pending + lost: the tracked roots of all
-    spouts.
+    """The totals, rates and health of a running topology, returned by `Running.statistics`.
 
-    Untracked tuples of spouts count only in `components` and `transferred`. `executed` counts the tuples of all bolts,
-    and `retrying` the rows whose last try failed and that wait for the next one. `lost` are roots whose spout died
-    before their verdict and does not return to its old position. (A spout that returns reads them again:
-    counters["read_again"].) `silent` names supervisors that do not report, with the seconds since their last
-    heartbeat: their workers may be dead. If all report, it names workers that are stuck in a call. `lag` is how many
-    rows wait in the sources that report it.
-
-    Here and in components, tasks and edges, counts cover the time since the topology was submitted, including restarts.
-    Rates (`..._per_s`), latencies and shares of the time cover the last `window_s` seconds: 5 to 10, less at the start.
-    `latency_buckets` is `latency` as a histogram (rainband/metrics/histogram.py). `standstill` says why event time does
-    not move, while something waits for it.
-
-    `dead_letters`, `late` and `evicted` (stored ones that made room for newer ones) also continue over deploys.
-    `scaling` is the last line about it in the log of Nimbus: why it got another size, or why not.
+    Totals cover the time since the topology was submitted, including restarts. `dead_letters`, `late` and `evicted`
+    also carry over across deploys. Rates, latencies and fractions of time cover the last `window_s` seconds.
     """
 
     name: str
+    """The topology's name."""
     topology_id: str = ""
+    """The id of the running version."""
     status: TopologyStatus = TopologyStatus.ACTIVE
+    """The stage of its life cycle."""
     emitted: int = 0
+    """Tracked rows that the spouts emitted, which is the sum of `acked`, `failed`, `pending` and `lost`."""
     acked: int = 0
+    """Rows whose whole tuple tree was acked."""
     failed: int = 0
+    """Rows whose tuple tree failed or timed out."""
     timed_out: int = 0
+    """Rows whose tuple tree timed out."""
     replayed: int = 0
+    """Rows that the spouts emitted again after a failure."""
     dead_letters: int = 0
+    """Rows that were dead-lettered."""
     pending: int = 0
+    """Rows that are neither acked nor failed yet."""
     retrying: int = 0
+    """Rows that have failed, and are waiting for a retry."""
     executed: int = 0
+    """Tuples that the bolts executed."""
     transferred: int = 0
+    """Tuples sent to other tasks, counted once for each receiver."""
     errors: int = 0
+    """Errors in user code."""
     lost: int = 0
+    """Rows that were pending when their spout died, and that it does not reread. Those that it does reread count in
+    `counters["read_again"]`.
+    """
     drained: bool = False
+    """Whether all spouts have finished and every row has been processed."""
     complete_s: float = 0.0
+    """The time from emit to ack, summed over all rows."""
     uptime_s: float = 0.0
+    """The time since this version was submitted."""
     workers_wanted: int = 0
+    """The number of workers that it needs."""
     workers_running: int = 0
+    """The number of workers that are running."""
     slots_missing: int = 0
+    """The number of additional free slots that it needs."""
     restarts: int = 0
+    """The number of worker restarts."""
     components: dict[str, ComponentStatistics] = {}
+    """The statistics of each spout and bolt, by name."""
     workers: tuple[WorkerHeartbeat, ...] = ()
+    """The latest heartbeat of each worker, including its `host`, `port`, `pid`, `state`, `cpu_s` and `rss_bytes`."""
     counters: dict[str, int] = {}
+    """The engine's own counters, by name. User-defined counters are in `components`."""
     window_s: float = 0.0
+    """The period that rates and latencies cover: 5 to 10 seconds, or less at the start."""
     silent: dict[str, float] = {}
+    """The seconds since the last heartbeat of each supervisor that is not reporting or, if all are, of each worker that
+    is stuck in a call.
+    """
     emitted_per_s: float = 0.0
+    """Tracked rows emitted per second."""
     acked_per_s: float = 0.0
+    """Rows acked per second."""
     executed_per_s: float = 0.0
+    """Tuples executed per second."""
     latency: Latency = Latency()
+    """The latency from emit to the last ack."""
     latency_buckets: dict[int, int] = {}
+    """The histogram behind `latency`, as counts by bucket."""
     lag: int | None = None
+    """The number of rows waiting in the sources, or None if no spout reports its lag."""
     tasks: tuple[TaskStatistics, ...] = ()
+    """The statistics of each task."""
     edges: tuple[EdgeStatistics, ...] = ()
+    """The traffic on each subscription."""
     streams: tuple[StreamCount, ...] = ()
+    """The number of tuples on each stream."""
     worker_loads: tuple[WorkerLoad, ...] = ()
+    """The CPU load of each worker."""
     diagnosis: Diagnosis = Diagnosis(Cause.STARTING, "")
+    """The bottleneck, and what to do about it."""
     standstill: str = ""
+    """Why the watermark has stalled, if windows, timers or ordered tuples are waiting for it."""
     late: int = 0
+    """Rows that arrived too late for their window, join or ordering."""
     evicted: int = 0
+    """Stored dead letters and late rows that were evicted to make room for newer ones."""
     health: Health = Health()
-    shortage: str = ""  # the resources for lack of which it cannot be placed
+    """The verdict of `rainband health`, with its findings."""
+    shortage: str = ""
+    """The resources that the cluster lacks to place the topology, if any."""
     scaling: str = ""
-    probe: Probe | None = None  # the latest, with topology.probe.interval.secs
-    partial: bool = False  # Nimbus has just started, and the totals lack the hosts that have not reported yet
-    failure: str = ""  # why the topology has failed: one line, and the traceback if there is one
-    checkpoints: CheckpointStatistics | None = None  # None without state
-    savepoint_age_s: float | None = None  # of the last scheduled savepoint; None without a schedule
-    labels: dict[str, str] = {}  # for components of SQL: the user's tables and views that each one runs
-    rebalance_outcome: RebalanceOutcome | None = None  # None from a Nimbus before 0.6.0
+    """Why it was last rescaled, or why not. This is the latest such line in the log of Nimbus."""
+    probe: Probe | None = None
+    """The result of the latest periodic probe, if `topology.probe.interval.secs` is set."""
+    partial: bool = False
+    """Whether the totals may be too low, because Nimbus has just started and some hosts have not reported yet."""
+    failure: str = ""
+    """Why the topology has failed, if it has: one line, followed by any traceback."""
+    checkpoints: CheckpointStatistics | None = None
+    """The statistics of its checkpoints, or None for a stateless topology."""
+    savepoint_age_s: float | None = None
+    """The age of the last scheduled savepoint, or None if none are scheduled."""
+    labels: dict[str, str] = {}
+    """The SQL tables and views that each component of a query runs, by component."""
+    rebalance_outcome: RebalanceOutcome | None = None
+    """How the last rebalance ended, or None from a Nimbus before 0.6.0."""
 
 
 class AllStatistics(Record, frozen=True, tag="all_statistics"):
@@ -327,40 +433,64 @@ class Stacks(Record, frozen=True, tag="stacks"):
 
 
 class SupervisorSummary(Record, frozen=True):
-    """One machine. `topologies` has, by the port of each slot in `used`, the name of what runs there."""
+    """The slots, resources and status of one supervisor."""
 
     supervisor: str
+    """The supervisor's id."""
     host: str
+    """The address of its host."""
     ports: tuple[int, ...]
+    """The ports of all its slots."""
     used: tuple[int, ...]
+    """The ports of the slots that are in use."""
     alive: bool
+    """Whether Nimbus considers it alive."""
     uptime_s: float = 0.0
+    """The time since this Nimbus first heard from its current process."""
     heard_s: float = 0.0
+    """The time since its last heartbeat."""
     version: str = ""
+    """The supervisor's rainband version."""
     python: str = ""
+    """The supervisor's Python version."""
     topologies: dict[int, str] = {}
+    """The name of the topology in each used slot, by port."""
     resources: dict[str, float] = {}
+    """The resources that it offers, by name."""
     reserved: dict[str, float] = {}
-    draining: bool = False  # it gets no new workers, and is drained once no slot is `used`
+    """The resources that executors have reserved on it, by name."""
+    draining: bool = False
+    """Whether it is being drained, and so gets no new workers. The drain is complete once `used` is empty."""
     disk: DiskSpace | None = None
-    worker_env: tuple[str, ...] = ()  # the names of its workers' environment variables, except secrets
-    revision: str = ""  # the Helm chart's digest of its pod
+    """The space on the disk that holds its state directory, if known."""
+    worker_env: tuple[str, ...] = ()
+    """The names of its workers' environment variables, except for secrets."""
+    revision: str = ""
+    """The Helm chart's digest of its pod, if the chart deployed it."""
 
 
 class ClusterSummary(Record, frozen=True, tag="cluster"):
-    """The Nimbuses (the leader's address first), supervisors and slots of a cluster.
-
-    `settings` are those that were set explicitly at the leader, which has led for `leading_s`.
-    """
+    """The Nimbus instances, supervisors and slots of a cluster, returned by `Client.cluster`."""
 
     leader: str
+    """The address of the Nimbus leader."""
     nimbuses: tuple[str, ...]
+    """The addresses of all Nimbus instances, starting with the leader."""
     supervisors: tuple[SupervisorSummary, ...]
+    """All known supervisors, including lost ones."""
     cluster_id: str = ""
+    """The cluster's unique id."""
     state: str = ""
+    """The kind of store in which Nimbus keeps its state: "sqlite", "zookeeper" or "memory"."""
     version: str = ""
+    """The leader's rainband version."""
     python: str = ""
+    """The leader's Python version."""
     settings: dict[str, Any] = {}
+    """The settings that were set explicitly on the leader, without passwords."""
     leading_s: float = 0.0
-    disk: DiskSpace | None = None  # of the leader
-    revision: str = ""  # the Helm chart's digest of the leader's pod
+    """The time since it became the leader."""
+    disk: DiskSpace | None = None
+    """The space on the disk that holds the leader's state directory, if known."""
+    revision: str = ""
+    """The Helm chart's digest of the leader's pod, if the chart deployed it."""

@@ -35,8 +35,8 @@ def checked_topology(topology: object) -> Topology:
 class Topology:
     """A validated graph of spouts and bolts, which can be submitted to any cluster. `create_topology()` builds it.
 
-    `warnings` holds human-readable messages. `project` is the directory whose code is sent to the cluster, if known.
-    `script` is the SQL that the topology was built from, or "".
+    `plan` describes its components, streams and subscriptions. `warnings` holds human-readable messages. `project` is
+    the directory whose code is sent to the cluster, if known. `script` is the SQL that it was built from, if any.
     """
 
     def __init__(self, declaration: Declaration, project: Path | None = None) -> None:
@@ -58,7 +58,7 @@ class Topology:
 
     @property
     def components(self) -> dict[str, object]:
-        """The snapshots by component id. Do not run or modify them."""
+        """The spouts and bolts, by component id. Do not run or modify them."""
         return {name: taken.original for name, taken in sorted(self._snapshots.items())}
 
     @property

@@ -10,6 +10,8 @@ from typing import Any
 import msgspec
 
 from rainband.build import VERSION
+from rainband.records.descriptions import describe_fields
+from rainband.records.record import Record
 from rainband.ui.access import JSON, Role
 from rainband.ui.answers import Problem
 from rainband.ui.endpoints import ENDPOINTS, EVENTS, Endpoint, Question
@@ -28,6 +30,7 @@ def document(endpoints: Sequence[Endpoint]) -> dict[str, Any]:
     schemas = msgspec.json.schema_components([*answers, Problem], ref_template=REFERENCE)[1]
     for name, schema in schemas.items():
         _as_answered(name, schema)
+    _add_field_descriptions(schemas)
     paths: dict[str, dict[str, Any]] = {}
     for endpoint in endpoints:
         paths.setdefault(endpoint.path, {})[endpoint.method.lower()] = _operation(endpoint)
@@ -53,6 +56,16 @@ def _as_answered(name: str, schema: dict[str, Any]) -> None:
     for field, found in properties.items():
         if field in USERS_OWN or name == "Distribution":
             properties[field] = _or_null(found)
+
+
+def _add_field_descriptions(schemas: dict[str, Any]) -> None:
+    """Give the properties of each record the descriptions that the API reference shows."""
+    for record in Record.__subclasses__():
+        if record.__name__ in schemas and record.__module__.startswith("rainband.records."):
+            properties = schemas[record.__name__].get("properties", {})
+            for field, description in describe_fields(record).items():
+                if field in properties:
+                    properties[field]["description"] = description
 
 
 def _or_null(schema: Any) -> Any:

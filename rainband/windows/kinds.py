@@ -72,7 +72,8 @@ class Tumbling(Aligned):
     """Consecutive, non-overlapping windows of `size_s` seconds, aligned to the Unix epoch.
 
     >>> views = StreamBuilder("views").source([5, 50, 70], event_time=float).key_by(lambda at: "home")
-    >>> [(one.start, one.value) for one in run_stream(views.window(Tumbling(60), lateness_s=0).count())]
+    >>> results = run_stream(views.window(Tumbling(60), lateness_s=0).count())
+    >>> [(result.start, result.value) for result in results]
     [(0.0, 2), (60.0, 1)]
     """
 
@@ -95,7 +96,8 @@ class Sliding(Aligned):
     """Sliding windows of `size_s` seconds that start every `every_s` seconds. They overlap if `every_s` is smaller.
 
     >>> views = StreamBuilder("views").source([5, 70], event_time=float).key_by(lambda at: "home")
-    >>> [(one.start, one.value) for one in run_stream(views.window(Sliding(120, every_s=60), lateness_s=0).count())]
+    >>> results = run_stream(views.window(Sliding(120, every_s=60), lateness_s=0).count())
+    >>> [(result.start, result.value) for result in results]
     [(-60.0, 1), (0.0, 2), (60.0, 1)]
     """
 
@@ -252,7 +254,8 @@ class Sessions:
     """Session windows, which group tuples less than `gap_s` apart. A session ends `gap_s` after its last tuple.
 
     >>> clicks = StreamBuilder("clicks").source([5, 20, 100], event_time=float).key_by(lambda at: "ann")
-    >>> [(one.start, one.end) for one in run_stream(clicks.window(Sessions(gap_s=30), lateness_s=0).count())]
+    >>> results = run_stream(clicks.window(Sessions(gap_s=30), lateness_s=0).count())
+    >>> [(result.start, result.end) for result in results]
     [(5.0, 50.0), (100.0, 130.0)]
     """
 

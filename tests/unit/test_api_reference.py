@@ -17,6 +17,10 @@ UNDESCRIBED_FIELD = re.compile(r"^- `(\w+)[^`]*`$", re.MULTILINE)
 GENERATED_PARAGRAPH = ("- `", "Subclass of ", "Includes the options of ")
 REMARK = re.compile(r"(It|They|Its|Their|Otherwise|Without|Not|Raises)\b")
 DESCRIBED_ONCE = {"tup", "tups", "context", "message", "fix"}  # in the introduction, or by RainbandError
+# Python's own types, an alias of str, and classes that mostly serve the runtime.
+WITHOUT_ENTRY = {"Any", "Iterator", "None", "Token"}
+WITHOUT_ENTRY |= {"Assignment", "Checkpoint", "WorkerHeartbeat"}
+WITHOUT_ENTRY |= {"LiveView", "Response", "StateReader", "SubmittedTopology"}
 
 
 def names_in_code(text):
@@ -49,6 +53,14 @@ def find_gaps(page):
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.stem)
 def test_every_name_parameter_and_field_is_described(page):
     assert list(find_gaps(page.read_text())) == []
+
+
+def test_every_result_of_the_client_has_an_entry():
+    text = "".join(page.read_text() for page in PAGES)
+    results = re.findall(r"```python3\n(?:Client|Running|LocalCluster|LocalRunning)\.[^`]* -> (.*)", text)
+    fields = re.findall(r"(?m)^- `\w+: ([^`]*)`", next(page for page in PAGES if page.stem == "records").read_text())
+    classes = set(re.findall(r"\b[A-Z]\w+", " ".join(results + fields)))
+    assert classes - set(re.findall(r"(?m)^## (\w+)", text)) == WITHOUT_ENTRY
 
 
 def test_each_kind_of_gap_is_found():

@@ -44,6 +44,12 @@ def test_every_route_is_documented_and_says_who_may_use_it(tmp_path: Path) -> No
     assert len(found) == sum(len(methods) for methods in DOCUMENT["paths"].values())
 
 
+@pytest.mark.parametrize("record", ["Statistics", "ComponentStatistics", "TaskStatistics", "ErrorRecord"])
+def test_every_field_of_a_record_has_a_description(record) -> None:
+    properties = DOCUMENT["components"]["schemas"][record]["properties"]
+    assert [name for name, schema in properties.items() if not schema.get("description")] == []
+
+
 @pytest.mark.slow
 def test_all_that_is_referred_to_is_there() -> None:
     text = json.dumps(DOCUMENT)
