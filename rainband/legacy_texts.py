@@ -37,7 +37,7 @@ def rebalance_outcome_of(statistics: Statistics) -> RebalanceOutcome:
 
 
 def reason_of(failure: Failure) -> str:
-    """Its `reason`, which daemons before 0.7.0 do not report."""
+    """Return the failure's `reason`, or infer it for daemons before 0.7.0, which do not report one."""
     return failure.reason or (STATE_MISMATCH if "--drop-state" in failure.fix else "")
 
 

@@ -70,13 +70,13 @@ def dead_letters_command(
         limit = SHOWN
         newest = True
     by_error = not (late or as_json)
-    found = running.dead_letters(late=late, component=component, limit=limit, newest=newest, by_error=by_error)
+    stored = running.dead_letters(late=late, component=component, limit=limit, newest=newest, by_error=by_error)
     if as_json:
-        print_json(found)
+        print_json(stored)
     else:
         advice = advice_for_all(running, component) if late else []
         replayed_to = [one.component for one in running.statistics().components.values() if one.got_replays]
-        print_text("\n".join([*lines(found, name, late, replayed_to, newest), *advice]))
+        print_text("\n".join([*lines(stored, name, late, replayed_to, newest), *advice]))
     return 0
 
 
@@ -94,7 +94,7 @@ def replay_letters(running: Running, component: str | None, yes: bool, as_json: 
     chosen = [one for name, one in running.statistics().components.items() if component in (None, name)]
     warnings = []
     # A row that is late for its own component stays a dead letter, so only the bolts below it need a warning.
-    if late_for := sorted({name for one in chosen for name in one.replays_late_for if name != one.component}):
+    if late_for := sorted({name for source in chosen for name in source.replays_late_for if name != source.component}):
         names = ", ".join(map(repr, late_for))
         warnings.append(
             f"rows whose time has passed will be late for {names}. "

@@ -105,10 +105,10 @@ class LetterClient:
             if is_settled and is_done and len(found) >= workers_of(at_last):
                 done = [progress.done for progress in found.values()]
                 reasons = tuple(dict.fromkeys([reason for one in done for reason in one.reasons]))
-                replayed, left = max(0, sum(saved.values())), sum([one.left for one in done])
+                replayed, left = max(0, sum(saved.values())), sum([result.left for result in done])
                 if at_first != began_in:  # workers that have ended could not say what their last checkpoint saved
                     replayed = max(replayed, kept.total() - left)
-                return Replayed(replayed, left, reasons, sum([one.late for one in done]))
+                return Replayed(replayed, left, reasons, sum([result.late for result in done]))
             if before < 0 or waiting < before or not is_settled:
                 until = now() + STUCK_S + float(str(self.plan.config.get("topology.checkpoint.interval.secs", 0)))
             elif now() > until:

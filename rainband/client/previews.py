@@ -56,14 +56,15 @@ def outcomes(savepoint: Checkpoint | None, plan: Plan, adjustments: Adjustments)
     """One for each new component, for what is dropped, and for each refusal. Raises Refused for wrong names."""
     components = [one for _, one in sorted(plan.components.items()) if one.kind != "system"]
     if savepoint is None:
-        return [with_step(without_predecessor(one), plan) for one in components]
+        return [with_step(without_predecessor(component), plan) for component in components]
     mapping = StateMapping(adjustments.apply(savepoint), plan)
     refused = [
         Outcome(name, "refused", why, fix, refusal_reason(name, mapping)) for name, why, fix in mapping.problems()
     ]
-    found = [outcome_of(one, mapping) for one in components] + list(dropped(mapping))
-    found = [one for one in found if all(one.component != other.component for other in refused)] + refused
-    return [with_step(outcome, plan if outcome.component in plan.components else mapping.old) for outcome in found]
+    refused_names = {outcome.component for outcome in refused}
+    expected = [outcome_of(component, mapping) for component in components] + list(dropped(mapping))
+    results = [outcome for outcome in expected if outcome.component not in refused_names] + refused
+    return [with_step(outcome, plan if outcome.component in plan.components else mapping.old) for outcome in results]
 
 
 def with_step(outcome: Outcome, plan: Plan) -> Outcome:

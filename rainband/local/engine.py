@@ -201,9 +201,9 @@ class Engine:
         queries = self.nimbus.worker_questions.states
         for supervisor, question in queries.take_questions():
             if (worker := dict(self.workers(question.topology_id)).get(Slot(supervisor, question.port))) is not None:
-                found = worker.state_answers.answer(question, now, slice_s=NEVER)
-                assert found is not None
-                queries.hear(found)
+                answer = worker.state_answers.answer(question, now, slice_s=NEVER)
+                assert answer is not None
+                queries.hear(answer)
         return queries.take_finished(now, waits=False)[0][1]
 
     def step(self, now: float) -> float:

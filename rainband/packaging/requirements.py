@@ -111,7 +111,7 @@ def split_lines(text: str) -> list[str]:
 
 
 def read_pyproject(file: Path) -> PyProject:
-    """Raises UsageError if the file is missing or invalid."""
+    """Parse a pyproject.toml. Raises UsageError if the file is missing or invalid."""
     try:
         return msgspec.toml.decode(read_text(file), type=PyProject)
     except msgspec.DecodeError as error:

@@ -14,7 +14,7 @@ TIMER = "quiet"
 
 
 def check_call_options(method: str, options: Mapping[str, Any]) -> None:
-    """Raises InvalidTopology for an option of `Stream.map` that calls in order of their key cannot have."""
+    """Reject the options of `Stream.map` that a keyed step does not support. Raises InvalidTopology."""
     if "side" in options:
         fix = "Add the side's value to the elements in a map before key_by"
         raise InvalidTopology(f"{method}() of a keyed stream cannot have side=", fix)
@@ -24,7 +24,7 @@ def check_call_options(method: str, options: Mapping[str, Any]) -> None:
 
 
 class ByKeyOperator(Operator):
-    """Only passes tuples on to the bolt. With an operator and no state, a deploy can add or remove the step freely."""
+    """An operator that only passes tuples on. With it and no state, a deploy can add or remove the step freely."""
 
     def __init__(self, bolt: Any) -> None:
         super().__init__(bolt)

@@ -67,8 +67,8 @@ class Ordering:
                 return True
             if not is_time_window(later):  # whose results are ordered by the watermark
                 stays_unchanged = is_unchanged and (later.traits.output is Output.ELEMENTS or later.traits.keeps_key)
-                found = [(reader, stays_unchanged) for reader in self.readers[later]]
-                following += [pair for pair in found if pair not in following]
+                downstream = [(reader, stays_unchanged) for reader in self.readers[later]]
+                following += [pair for pair in downstream if pair not in following]
         return False
 
     def depends_on_order(self, step: Step) -> bool:

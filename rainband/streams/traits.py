@@ -10,11 +10,11 @@ class Order(Enum):
     """How the results of a step depend on the order of its input."""
 
     IGNORED = auto()
-    """Not at all, or the step sorts its input by event time."""
+    """The order does not matter, or the step sorts its input by event time."""
     UPDATES = auto()
-    """Only its intermediate updates do, as for a running sum. So the order is irrelevant if they are upserted."""
+    """The order affects only intermediate updates, as for a running sum. It is irrelevant if they are upserted."""
     NEEDED = auto()
-    """They do, so a retried element must not be overtaken on its way to the step."""
+    """The order matters, so a retried element must not be overtaken on its way to the step."""
     STRICT = auto()
     """As NEEDED. Also, the stateless bolts before it get a single task, unless they set `parallelism`."""
 

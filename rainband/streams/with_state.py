@@ -46,7 +46,7 @@ class MapInPlace(MapWithState, operator=InPlaceOperator):
 
 
 class AsyncMapWithState(AsyncSteps, MapWithState, operator=AsyncByKeyOperator):
-    """It also has the same state."""
+    """The bolt of `map_with_state` for an async function. It has the same state, so a deploy can switch to it."""
 
     async def execute(self, tup: Tuple) -> None:
         state, element = self.state, self.chain.read(tup)

@@ -84,7 +84,7 @@ def _choose_strategy(lines: Sequence[str]) -> list[str]:
 
 
 def _check_hashed(pins: Sequence[str], lines: Sequence[str], sources: Sequence[str], directory: Path) -> None:
-    """Raises Refused if a pin has no hash, unless one of rainband's extras needs it."""
+    """Check that each pin has a hash, unless one of rainband's extras needs it. Raises Refused."""
     unhashed = {package_in(pin) for pin in pins if not HASH.search(pin)}
     of_extras = list_optional_requirements().intersection(lines)
     if unhashed and of_extras:

@@ -19,7 +19,7 @@ KEYRING_S = 60
 
 
 def refuse_tokens(lines: Iterable[str]) -> None:
-    """Raises UsageError if a URL has a literal secret.
+    """Check that no URL contains a literal secret. Raises UsageError.
 
     A user name without a password looks like a token. It counts as a name only if its password is stored elsewhere.
     """

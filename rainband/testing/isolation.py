@@ -121,7 +121,7 @@ def as_collection(name: str, rows: Any) -> Any:
 
 
 def check_names(topology: Topology, tables: set[str], sources: Iterable[str], real: Iterable[str]) -> None:
-    """Raises InvalidTopology for a name that is neither a spout nor a table."""
+    """Check that each name in `sources` and `real` is a spout or a table. Raises InvalidTopology."""
     known = sorted(tables | {name for name, code in topology.components.items() if isinstance(code, Spout)})
     for option, names in ("sources", sources), ("real", set(real) - {EVERYTHING}):
         for name in names:
@@ -135,7 +135,7 @@ def check_names(topology: Topology, tables: set[str], sources: Iterable[str], re
 
 
 def refuse_external_inputs(topology: Topology, allowed: set[str]) -> None:
-    """Raises InvalidTopology, listing each external source and table that is not `allowed`."""
+    """Reject external sources and tables that are not `allowed`. Raises InvalidTopology, which lists them."""
     external: dict[str, str] = {}
     for component, code in topology.components.items():
         if tables := tables_of(code, component):

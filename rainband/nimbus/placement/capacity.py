@@ -166,7 +166,7 @@ def _is_deploy(running: TopologyEntry, entry: TopologyEntry) -> bool:
 
 
 def _check_slots(entry: TopologyEntry, wanted: int, usable: int) -> None:
-    """Raises Refused if fewer slots are `usable` than workers wanted."""
+    """Check that there is a usable slot for each wanted worker. Raises Refused."""
     if usable < wanted:
         raise Refused(
             f"{entry.name} cannot have {wanted} workers: {views.count_slots(usable)} free or its own",

@@ -111,7 +111,7 @@ class Drains:
         if any(entries[one].phase is Phase.COPYING or is_paused_to_copy(entries[one]) for one in self._tried):
             return None
         pinned = filter(self._topologies.is_pinned, entries.values())
-        short = [one for one in pinned if len(one.slots) < one.workers_wanted]
+        short = [entry for entry in pinned if len(entry.slots) < entry.workers_wanted]
         for entry in [*leaving(self._capacity), *short]:
             if entry.phase is Phase.RUNNING and not self._obstacle(entry):
                 slots = set(self._capacity.elsewhere(entry).slots.values())

@@ -211,7 +211,7 @@ class SearchSink(TableSink):
             self.context.report_error(RainbandError(problem, "Delete them, and let only rainband write to this index"))
 
     def _check_vectors(self, search: SearchConnection, documents: Sequence[Document]) -> None:
-        """Without a mapping, OpenSearch silently stores a vector as a list of numbers."""
+        """Warn about vectors without a mapping, which OpenSearch silently stores as lists of numbers."""
         for tup, index, _, _ in documents:
             for field, value in zip(tup.fields, tup.values, strict=True):
                 if field not in self._checked_vectors and is_vector(value):

@@ -53,7 +53,10 @@ class Transaction:
 
 
 class Change:
-    """`is_whole`: no cell that is wanted is UNSET, or None only because the database has not sent it."""
+    """One captured change to a table's row.
+
+    `is_whole` is true unless a wanted cell is UNSET, or is None only because the database did not send it.
+    """
 
     def __init__(self, op: str, relation: Relation, cells: Cells, transaction: Transaction) -> None:
         self.op = op

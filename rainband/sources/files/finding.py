@@ -192,20 +192,20 @@ class RemoteFiles:
 
         try:
             try:
-                found = find()
+                listing = find()
             except PermissionError:
                 if not self.is_s3:
                     raise
                 # s3fs first asks for an object with the name of the folder, which a policy for its contents forbids.
                 # It does not once it has listed the folder, and that listing raises FileNotFoundError if it is empty.
                 self.system.ls(pattern[: wildcard.start()].rpartition("/")[0] if wildcard else pattern)
-                found = find()
+                listing = find()
         except FileNotFoundError:
             return {}
         named = set(pattern.split("/"))
         return {
             path: info
-            for path, info in found.items()
+            for path, info in listing.items()
             if not any(part.startswith(NOT_DATA) and part not in named for part in path.split("/"))
         }
 

@@ -42,7 +42,9 @@ class Delivery(NamedTuple):
 
 
 class NatsReader(Reader):
-    """Its position is a sequence of the stream, and the time of that message, or a lower bound if it is gone.
+    """Reads one partition of a JetStream stream.
+
+    Its position is a sequence number, and the time of that message, or a lower bound if the message is gone.
 
     `arrived` is filled by the client's thread. `ready` has what was checked for gaps, and ends at `received`. Of the
     current consumer's messages, `delivered` have arrived, `owed` were sent by the last check, and `pending` are to

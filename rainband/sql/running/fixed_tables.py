@@ -21,7 +21,7 @@ class ReadsTables:
         return {table.name: not getattr(table.spout, "_is_in_memory", False) for table in self._connector_tables()}
 
     def _replace_table(self, name: str, rows: Any) -> None:
-        """It changes the tables in place, which is safe because each task has a deep copy."""
+        """Replace the table `name` with `rows`. Changing it in place is safe, because each task has a deep copy."""
         for table in self._connector_tables():
             if table.name != name:
                 continue
