@@ -1,4 +1,4 @@
-"""Starts a job's topology. Only this file looks behind the public API, to read what `rainband submit` reads."""
+"""Starts a job's topology. It uses internal modules to read what `rainband submit` reads."""
 
 from __future__ import annotations
 
