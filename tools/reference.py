@@ -86,6 +86,25 @@ In all signatures, `tup` is a [Tuple](api/rainband.md#tuple), `tups` is a batch 
 running task. `Seconds` is a number or a `timedelta`. A callback whose return type is `Returned` may be `async`.
 `**options: Unpack[Name]` accepts the optional keyword arguments that are listed under that name.
 A row is *safe* once it is part of a completed checkpoint or, in a stateless topology, once it has been acked."""
+# The type aliases in signatures: the module that defines each, and what it stands for.
+ALIASES = {
+    "Address": ("streams.steps", "A component and one of its streams."),
+    "Condition": ("patterns.pattern", "A function of an element, and optionally of the partial match."),
+    "Cost": ("topology.limits", "A function that returns how much of each rate a call uses."),
+    "Decoded": ("formats.fields", "A record's row, the error for which it is dead-lettered, or None to skip it."),
+    "Found": ("tables.contract", "Pairs of a key and one of its rows as a dict, or the error for that key."),
+    "Functions": ("sql.query", "Python functions that a query may call."),
+    "Hook": ("topology.failure_hooks", "A function that receives the error of a failed call."),
+    "LogLevel": ("records.questions", "The name of a logging level."),
+    "Message": ("sources.feeds.websocket", "A WebSocket message. A dict is sent as JSON."),
+    "Outputs": ("topology.streams", "The fields of the default stream, or those of each stream by name."),
+    "Rate": ("topology.limits", "Calls per second, or several such limits."),
+    "ReasonOf": ("sinks.refusals", "A function that returns why a row is bad, or None if the error is not its fault."),
+    "Row": ("formats.fields", "The values of a row, in the order of its fields."),
+    "Sources": ("local.cluster", "The rows that replace each spout, by name."),
+    "Span": ("windows.kinds", "The start and end of a window, in seconds since 1970."),
+    "Times": ("patterns.pattern", "A number of elements, or a range (min, max)."),
+}
 ABOUT = {
     "rainband": "Spouts, bolts, state, joins, and the cluster client.",
     "records": "The immutable results that `Client` and `Running` return. The REST API and `--json` use the same field "
@@ -121,7 +140,17 @@ def api() -> dict[str, list[str]]:
         index += [f"## [{title}](api/{page}.md)", about]
         index.append(", ".join([f"[`{name}`](api/{page}.md#{name.lower()})" for name in sorted(names)]))
         found[f"api/{page}"] = [f"# {title}", about, *[part for name in sorted(names) for part in names[name]]]
+    index += ["## Type aliases", "\n".join(describe_aliases())]
     return found
+
+
+def describe_aliases() -> Iterator[str]:
+    """Yield a list item for each type alias, with its definition from the source."""
+    for name, (module, description) in ALIASES.items():
+        statements = ast.parse(inspect.getsource(import_module(f"rainband.{module}"))).body
+        assignments = [node for node in statements if isinstance(node, ast.Assign)]
+        (definition,) = [node for node in assignments if ast.unparse(node.targets[0]) == name]
+        yield f"- `{ast.unparse(definition)}`: {description}"
 
 
 def page_of(module: str) -> str:
