@@ -22,6 +22,7 @@ PARTIALS: Final = "partials"
 PARTIAL_FIELDS: Final = ("key", "partial")
 ODD_KEYS_MAX: Final = 10_000  # beyond that, nothing is combined any more
 INT_MAX: Final = 1e300  # a larger one cannot be added to a float
+TRIAL_NUMBERS = 1000
 
 
 def partials_of(stream: str) -> str:
@@ -60,9 +61,12 @@ class Parts:
 
     The results of the `odd` keys may be something that a number cannot be merged with. `fraction` is float or Decimal,
     whichever came first. Only that type is combined, because floats would round before they meet a Decimal.
+
+    A task that starts does not know whether the stored totals are numbers or, say, durations. So for a sum that takes
+    `each_row`, it first sends `trial_left` numbers with their elements.
     """
 
-    def __init__(self, aggregate: Any) -> None:
+    def __init__(self, aggregate: Any, each_row: bool) -> None:
         self.aggregate = aggregate
         self.counts: bool = aggregate.name == "count"
         self.is_custom: bool = aggregate.name == "aggregate"
@@ -70,6 +74,7 @@ class Parts:
         self.fraction: object = None
         self.odd: set[object] = set()
         self.is_on = True
+        self.trial_left: int = TRIAL_NUMBERS if each_row and not self.counts else 0
 
     def value_of(self, element: Any) -> Any:
         """Raises if the element is bad."""

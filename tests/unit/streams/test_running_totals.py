@@ -6,7 +6,7 @@ import pytest
 
 from rainband import Bolt, InvalidTopology, LocalCluster, Sink, complete_topology
 from rainband.sources import IterableSpout
-from rainband.streams import StreamBuilder
+from rainband.streams import StreamBuilder, combining
 from rainband.topology import plan as plans
 
 
@@ -25,6 +25,11 @@ class Reader(Bolt):
 @pytest.fixture(autouse=True)
 def empty_log():
     Log.batches.clear()
+
+
+@pytest.fixture
+def without_trial(monkeypatch):
+    monkeypatch.setattr(combining, "TRIAL_NUMBERS", 0)
 
 
 def logged():
@@ -49,31 +54,48 @@ def run_like_rainband_local(topology):
         return running.dead_letters().letters
 
 
-def test_each_row_gives_one_update_in_order():
+def test_each_row_gives_one_update_in_order(without_trial):
     day = date(2026, 3, 1)  # such a key, like a value that is no number, is sent with its element
     rows = [("tea", 1), (day, 2), ("tea", True), ("jam", timedelta(1)), ("tea", 0.5), (day, 3), ("tea", 4)]
     assert run_like_rainband_local(build(rows)) == ()
     assert logged() == [("tea", 1), (day, 2), ("tea", 2), ("jam", timedelta(1)), ("tea", 2.5), (day, 5), ("tea", 6.5)]
 
 
-def test_a_dead_letter_has_its_element():
+def test_a_dead_letter_has_its_element(without_trial):
     letters = run_like_rainband_local(build([("tea", 1), ("tea", None), ("jam", timedelta(1)), ("jam", 2)]))
     assert [letter.component for letter in letters] == ["total", "total"]
     assert ["cents" in str(letter.values["value"]) for letter in letters] == [True, True]
     assert logged() == [("tea", 1), ("jam", timedelta(1))]
 
 
-def test_a_number_in_a_sum_of_durations_keeps_its_element():
+@pytest.mark.parametrize("before", [[], [("jam", 1)] * 200, [("jam", timedelta(1)), *[("fig", 1)] * 1010]], ids=len)
+def test_a_number_in_a_sum_of_durations_keeps_its_element(before):
     with LocalCluster(virtual_clock=True, check_values="sample") as cluster:
         rows = [("tea", timedelta(1))]
         cluster.submit(build(rows)).wait_drained(60)
-        running = cluster.submit(build([*rows, ("jam", timedelta(1)), ("tea", 0)]), replace=True)
+        running = cluster.submit(build([*rows, *before, ("tea", 0)]), replace=True)
         running.wait_drained(60)
         (letter,) = running.dead_letters().letters
     assert letter.values["value"] == {"item": "tea", "cents": 0}
 
 
-def test_rows_that_fail_for_the_fields_of_a_sink_can_be_replayed_after_a_fix():
+def test_a_number_that_was_sent_alone_can_be_replayed_to_code_that_converts_it(without_trial):
+    def in_days(keyed):
+        return keyed.sum(lambda row: timedelta(row["cents"]), name="total")
+
+    with LocalCluster(virtual_clock=True, check_values="sample") as cluster:
+        rows = [("tea", timedelta(1)), ("tea", 2)]
+        cluster.submit(build(rows[:1])).wait_drained(60)
+        running = cluster.submit(build(rows), replace=True)
+        running.wait_drained(60)
+        assert [letter.values for letter in running.dead_letters().letters] == [{"key": "tea", "value": {"cents": 2}}]
+        running = cluster.submit(build(rows, in_days), replace=True)
+        running.replay_dead_letters()
+        running.wait_drained(60)
+    assert logged() == [("tea", timedelta(1)), ("tea", timedelta(3))]
+
+
+def test_rows_that_fail_for_the_fields_of_a_sink_can_be_replayed_after_a_fix(without_trial):
     def with_three_fields(*functions):
         builder = StreamBuilder("totals", parallelism=1)
         rows = builder.source(IterableSpout([("tea", 1), ("tea", 2)], outputs=["item", "cents"]), name="rows")
@@ -93,23 +115,23 @@ def test_rows_that_fail_for_the_fields_of_a_sink_can_be_replayed_after_a_fix():
 
 def test_a_local_run_takes_the_shortcuts():
     with LocalCluster(virtual_clock=True, check_values="sample") as cluster:
-        running = cluster.submit(build([("tea", 1)] * 50))
+        running = cluster.submit(build([("tea", 1)] * 1050))
         statistics = running.wait_drained(60)
         (worker,) = cluster.do(lambda engine: engine.running_workers())
         tasks = {task.component: task for task in worker.wiring.local_bolts.values()}
         assert tasks["total"].runner.processor.totals is not None
         assert tasks["keys"].outputs["partials"].emitted == 50
-    assert statistics.components["total"].executed == 50
-    assert logged() == [("tea", total) for total in range(1, 51)]
+    assert statistics.components["total"].executed == 1050
+    assert logged() == [("tea", total) for total in range(1, 1051)]
 
 
-def test_a_test_kit_still_sees_the_elements():
+def test_a_test_kit_still_sees_the_elements(without_trial):
     done = complete_topology(build([("tea", 1), ("tea", 2)]))
     assert len(done.emitted("keys")) == 2
     assert done.executed("total") == done.emitted("keys")
 
 
-def test_two_totals_of_one_keyed_stream_stay_apart():
+def test_two_totals_of_one_keyed_stream_stay_apart(without_trial):
     def both(keyed):
         keyed.count().to("counts", Log(), fields=["item", "cents"])
         return keyed.sum("cents")
@@ -149,7 +171,7 @@ def test_a_release_that_would_skip_updates_refuses_the_plan(monkeypatch):
     ],
     ids=["the same", "as earlier releases plan it", "with functions"],
 )
-def test_a_deploy_takes_over_numbers_that_are_in_flight(successor, workers):
+def test_a_deploy_takes_over_numbers_that_are_in_flight(successor, workers, without_trial):
     def with_slow_reader(totals):
         totals.to("slow", Reader(), rate=10)
         return totals
