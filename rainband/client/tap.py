@@ -109,5 +109,5 @@ def check_fields(condition: Condition, known: set[str], plan: Plan) -> None:
         if name not in known:
             fix = did_you_mean(name, known) or f"The fields are {', '.join(sorted(known))}. Quote text: \"{name}\""
             raise UsageError(f"no tuple here has a field {name!r}", fix)
-        if name in masked:
+        if name in plan.fields_to_mask(masked):
             raise UsageError(f"the field {name!r} is masked by topology.tap.mask", "Use another field")

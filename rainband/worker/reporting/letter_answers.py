@@ -142,6 +142,7 @@ def ids_after(ids: list[str], last: str, newest_first: bool) -> Iterator[str]:
 
 def shown(kept: KeptLetter, task: int, plan: Plan, masked: Collection[str]) -> StoredLetter:
     """The letter as clients get it: values by field name, without those that are `masked`."""
+    masked = plan.fields_to_mask(masked)
     values: dict[str, Any] = {}
     state, error, fields = None, kept.reason, kept.fields
     try:
@@ -154,7 +155,7 @@ def shown(kept: KeptLetter, task: int, plan: Plan, masked: Collection[str]) -> S
             state = by_name((letter.state or {}).items(), masked)
         names = [*fields, *map(str, range(len(fields), len(letter.values)))]
         given = map(as_text, letter.values) if kept.origin and names == ["raw"] else letter.values
-        values = by_name(zip(names, given, strict=False), masked)
+        values = by_name(Mask(masked).by_field(names, list(given)), masked)
     origin = kept.origin or (f"{kept.source}/{kept.stream}" if kept.stream else f"a window or timer of {kept.source}")
     needed_s = None if kept.late_by_s is None else kept.lateness_s + kept.late_by_s
     return StoredLetter(

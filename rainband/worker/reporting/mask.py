@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 from collections import deque
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from itertools import takewhile
 from typing import Any
 
@@ -31,7 +31,7 @@ class Mask:
     """Hides the fields with these `names`, also inside dicts and models. Without names, it changes nothing."""
 
     def __init__(self, names: Collection[str] = (), plan: Plan | None = None) -> None:
-        self.names = frozenset(names)
+        self.names = frozenset(names) if plan is None else plan.fields_to_mask(names)
         self.public: set[str] = set()
         self.keyed: set[str] = set()  # the bolts that are grouped by a masked field
         components = plan.components if plan is not None and names else {}
@@ -50,8 +50,13 @@ class Mask:
         if not self.names:
             return self.names
         others = {"values", "reason"} if stream in (DEAD_LETTERS, LATE) else {"raw"} if fields == ("raw",) else set()
-        others |= {PARTIAL_FIELDS[0]} & {*fields}
-        return self.names | others | ({"key"} if fields in KEYED_ELEMENTS else set())
+        return self.names | others | partial_results_in(fields) | ({"key"} if fields in KEYED_ELEMENTS else set())
+
+    def by_field(self, fields: Sequence[str], values: Sequence[Any]) -> Iterator[tuple[str, Any]]:
+        """The fields of a row with their values, for taps and dead letters. Parts of values are left to `value`."""
+        hidden = self.names | partial_results_in(fields) if self.names else self.names
+        for name, value in zip(fields, self._without_paired_key(fields, values), strict=False):
+            yield name, MASKED if name in hidden else value
 
     def value(self, value: Any, found: list[Any] | None = None, depth: int = 0) -> Any:
         """The value without masked parts, which are added to `found`. What had such parts becomes a dict or a list."""
@@ -81,7 +86,8 @@ class Mask:
         self, fields: Sequence[str], values: Sequence[Any], stream: str, found: list[Any], depth: int = 0
     ) -> dict[str, Any]:
         """The values of a row by field."""
-        return self._named(dict(zip(fields, values, strict=False)), self.covers(fields, stream), found, depth)
+        by_field = dict(zip(fields, self._without_paired_key(fields, values), strict=False))
+        return self._named(by_field, self.covers(fields, stream), found, depth)
 
     def describe(self, tup: Tuple | None) -> str:
         """A tuple for an error record, at most 500 characters."""
@@ -112,6 +118,14 @@ class Mask:
         lines = text.split("\n")  # in a traceback, the lines of code are indented
         return "\n".join([line if line.startswith("  ") else self._unquoted(line) for line in lines])
 
+    def _without_paired_key(self, fields: Sequence[str], values: Sequence[Any]) -> Sequence[Any]:
+        """An element of a stream that is a plain pair may be the result of a keyed step, such as (key, total)."""
+        if "key" not in self.names or tuple(fields) not in (("value",), KEYED_ELEMENTS[0]) or not values:
+            return values
+        *keys, element = values
+        is_pair = type(element) is tuple and len(element) == 2
+        return (*keys, (MASKED, element[1])) if is_pair else values
+
     def _named(self, values: Mapping[Any, Any], hidden: frozenset[str], found: list[Any], depth: int) -> dict[Any, Any]:
         found += [value for name, value in values.items() if name in hidden]
         return {name: MASKED if name in hidden else self.value(one, found, depth + 1) for name, one in values.items()}
@@ -122,6 +136,11 @@ class Mask:
             return match[0] if is_place or match[1] in self.public else MASKED
 
         return QUOTED.sub(hidden, self.until_end.sub(rf"\1{MASKED}", line))
+
+
+def partial_results_in(fields: Sequence[str]) -> set[str]:
+    """The fields with the numbers for an aggregate, which may come from any field."""
+    return {"partial"} if tuple(fields) == KEYED_ELEMENTS[1] else {PARTIAL_FIELDS[0]} & {*fields}
 
 
 def _without(text: str, secret: str) -> str:

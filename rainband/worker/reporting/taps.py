@@ -20,7 +20,7 @@ from rainband.topology.conditions import Condition
 from rainband.topology.plan import PARTIAL_FIELDS
 from rainband.topology.tuples import Tuple
 from rainband.worker.flow.combining import CombiningTarget
-from rainband.worker.reporting.mask import MASKED, Mask
+from rainband.worker.reporting.mask import Mask
 from rainband.worker.reporting.tuple_log import observed
 from rainband.worker.tasks.binding import bind_methods
 from rainband.worker.tasks.local_task import LocalBolt, LocalTask
@@ -84,10 +84,8 @@ class WorkerTap:
         self.left_out += len(tups) - len(shown)
         wall = self.clock.wall()
         for tup in shown:
-            values = {
-                name: MASKED if name in self.mask.names else showable(self.mask.value(value))
-                for name, value in zip(tup.fields, tup.values, strict=False)
-            }
+            row = self.mask.by_field(tup.fields, tup.values)
+            values = {name: showable(self.mask.value(value)) for name, value in row}
             self.found.append(TappedTuple(wall, task, tup.component, tup.stream, values))
         self.time_left_s -= self.clock.now() - begin
 

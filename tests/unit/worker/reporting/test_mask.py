@@ -1,12 +1,13 @@
 """The values of masked fields are in nothing that a worker reports."""
 
+import asyncio
 import logging
 from dataclasses import dataclass
 
 import pytest
 
 from kit.reading import keeping
-from rainband import LocalCluster, State, StatefulBolt, TopologyBuilder
+from rainband import LocalCluster, Spout, State, StatefulBolt, TopologyBuilder, Tumbling, UsageError
 from rainband.sources import FileSpout, IterableSpout
 from rainband.streams import StreamBuilder
 from rainband.worker.reporting.mask import Mask
@@ -66,3 +67,79 @@ def test_hot_keys_keep_their_shares(tmp_path):
     mask = Mask(["card"], bolt_fails(tmp_path).plan)
     assert mask.hot_keys({CARD: 0.6, "other": 0.3}, "pay") == {"***": 0.6, "*** 2": 0.3}
     assert mask.hot_keys({"north": 0.6}, "rows") == {"north": 0.6}
+
+
+class Fails(StatefulBolt):
+    def execute(self, tup):
+        fail(tup)
+
+
+class Payments(Spout):
+    outputs = ("card", "cents")
+
+    async def next_tuple(self):
+        await asyncio.sleep(0.1)
+        self.emit([CARD, 987], message_id=None)
+
+
+def fail(element):
+    raise ValueError("bad element")
+
+
+def payments(masked):
+    builder = StreamBuilder("pay", config={"topology.tap.mask": masked}, parallelism=1)
+    spout = IterableSpout([(CARD, "north", 987, 1.0)], outputs=["card", "shop", "cents", "at"], event_time="at")
+    return builder.source(spout)
+
+
+def letters_of(rows):
+    with LocalCluster(virtual_clock=True, raise_errors=False) as cluster:
+        running = cluster.submit(rows.builder.create_topology())
+        cluster.advance(8)
+        return [letter.values for letter in running.dead_letters().letters]
+
+
+@pytest.mark.parametrize(
+    "steps",
+    [
+        lambda rows: rows.key_by("card").sum("shop"),
+        lambda rows: rows.key_by("shop", "card").sum("shop"),
+        lambda rows: rows.key_by(lambda row: row["card"]).sum("shop"),
+        lambda rows: rows.key_by(lambda row: row["card"]).to("fails", Fails()),
+        lambda rows: rows.key_by("card").window(Tumbling(10), lateness_s=0).count().to("fails", Fails()),
+        lambda rows: rows.key_by("card").window(Tumbling(10), lateness_s=0).count().map(fail),
+        lambda rows: rows.key_by("card").count().map(fail).key_by(len).count(name="lengths"),
+    ],
+    ids=["field", "two fields", "function", "keyed bolt", "result of a window", "window", "between keyed steps"],
+)
+def test_dead_letters_hide_a_key_that_may_come_from_a_masked_field(steps):
+    steps(rows := payments(["card"]))
+    (values,) = letters_of(rows)
+    assert values["key"] == "***"
+    assert CARD not in str(values)
+
+
+def test_dead_letters_hide_the_key_in_a_pair():
+    async def notify(pair):
+        fail(pair)
+
+    rows = payments(["card"])
+    rows.key_by("card").count().map(notify)
+    assert letters_of(rows) == [{"value": ["***", 1]}]
+
+
+def test_dead_letters_show_a_key_from_another_field():
+    rows = payments(["card"])
+    rows.key_by("shop").sum("shop")
+    assert [values["key"] for values in letters_of(rows)] == ["north"]
+
+
+def test_a_tap_hides_the_key_and_the_number_for_an_aggregate():
+    builder = StreamBuilder("pay", config={"topology.tap.mask": ["card", "cents"]}, parallelism=1)
+    rows = Payments()
+    builder.source(rows).key_by("card", name="keys").sum("cents", updates="latest")
+    with LocalCluster(virtual_clock=True) as cluster:
+        running = cluster.submit(builder.create_topology())
+        assert [tup.values for tup in running.tap("keys", emitted=True, count=1)] == [{"key": "***", "partial": "***"}]
+        with pytest.raises(UsageError, match="masked"):
+            running.tap("keys", emitted=True, where='key > "4"')
