@@ -182,8 +182,6 @@ def named(value: Any, masked: Collection[str]) -> Any:
     """The value, with the tuples that a window or join has kept by their fields."""
     if hasattr(type(value), "__shown__"):  # an element of a stream, in the form in which it is sent
         value = value.__shown__()
-    if hasattr(type(value), "__repr_args__"):  # a pydantic model, without the fields that its repr hides
-        return by_name(value.__repr_args__(), masked)
     if isinstance(value, Tuple):
         return by_name(zip(value.fields, value.values, strict=True), masked)
     if isinstance(value, list) and all(isinstance(item, Tuple) for item in value):

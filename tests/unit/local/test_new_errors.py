@@ -189,7 +189,8 @@ def test_all_stored_dead_letters_are_counted_by_error_over_all_workers(cluster, 
     running = deploy(cluster, job(ALWAYS, has_state, workers=2, last=60), seconds=9)
     stored = running.dead_letters(limit=2, newest=True, by_error=True)
     assert [(group.component, group.count) for group in stored.groups] == [("price", 15), ("parse", 3)]
-    assert [letter.values["order"] for letter in stored.groups[0].examples] == [{"number": n} for n in (57, 53, 49)]
+    orders = [letter.values["order"] for letter in stored.groups[0].examples]
+    assert orders == [f"Order(number={n})" for n in (57, 53, 49)]  # as text, like in every release
     assert len(stored.letters) == 2
     assert [line.split()[:2] for line in lines(stored, "job", False)][-3:-1] == [["15", "price:"], ["3", "parse:"]]
     assert running.dead_letters().groups == ()
