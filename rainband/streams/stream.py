@@ -6,7 +6,7 @@ from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Mappin
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Concatenate, Generic, NoReturn, ParamSpec, TypeGuard, TypeVar, Unpack, overload
 
-from rainband import Bolt, InvalidTopology, Last, Sessions, Sink, StatefulBolt, Tuple
+from rainband import Bolt, InvalidTopology, Last, MailboxBolt, Sessions, Sink, StatefulBolt, Tuple
 from rainband.durations import Seconds, in_seconds
 from rainband.sinks import PrintSink
 from rainband.streams.bolts import AsyncBatchSteps, BatchSteps
@@ -17,9 +17,21 @@ from rainband.streams.functions import argument_type, function_of, needs_loop, r
 from rainband.streams.hints import KEYED, code_for, no_such_step
 from rainband.streams.keyed import KeyedStream, WindowedStream, no_key
 from rainband.streams.sides import Latest, SideOptions, step_with_side
-from rainband.streams.steps import Address, BatchOptions, Calls, Head, Options, Read, Shape, Step, Write
+from rainband.streams.steps import (
+    Address,
+    BatchOptions,
+    Calls,
+    Head,
+    Options,
+    Read,
+    Shape,
+    Step,
+    Write,
+    with_call_options,
+)
 from rainband.streams.traits import BRANCHES, CONSUMES, MAPS, PASSES_ON, Order, Traits
 from rainband.tables.cache import CACHE_ROWS, CACHE_S
+from rainband.topology.inspection import is_async
 from rainband.windows import Aligned
 
 if TYPE_CHECKING:
@@ -298,7 +310,12 @@ class Stream(Generic[T]):
             self._then("to", CONSUMES, target, Shape(), {**options, "name": name})
             return
         notice = ONE_COLUMN.format(name=name) if isinstance(target, Sink) else ""
-        self._write(name, target, fields, key, delivery, {**options, "notice": notice})
+        named: dict[str, Any] = {**options, "notice": notice}
+        # Such bolts may be invalid with another `blocking`, and programs that pass it must keep working.
+        decides_itself = isinstance(target, StatefulBolt | MailboxBolt | Sink) or is_async(target)
+        if decides_itself and named.pop("blocking", target.blocking) != target.blocking:
+            self.builder.warn(f"to({name!r}): blocking has no effect on this kind of bolt. Set it in the bolt's class")
+        self._write(name, with_call_options(target, named), fields, key, delivery, named)
 
     def _write(
         self, name: str, target: Bolt, fields: Sequence[str], key: Sequence[str], delivery: str | None, options: Any

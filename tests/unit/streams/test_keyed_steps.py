@@ -9,6 +9,7 @@ import pytest
 
 from kit.waiting import WRITTEN, Events, Written, count_below, run_with_trouble, written
 from rainband import (
+    Bolt,
     InvalidTopology,
     LocalCluster,
     RetryLater,
@@ -335,7 +336,8 @@ def test_the_key_of_a_stream_becomes_the_key_of_a_bolt(payments, keyed, totals, 
     assert not any("key" in warning for warning in topology.warnings)
 
 
-def test_max_in_flight_of_to_applies_to_the_bolt(payments):
+@pytest.mark.parametrize("is_keyed", [True, False])
+def test_max_in_flight_of_to_applies_to_the_bolt(payments, is_keyed):
     class Overlaps(StatefulBolt):
         outputs = ("calls",)
         calls = 0
@@ -346,8 +348,29 @@ def test_max_in_flight_of_to_applies_to_the_bolt(payments):
             await asyncio.sleep(1)
             self.calls -= 1
 
-    payments.key_by("cents").to("overlaps", Overlaps(), max_in_flight=2)
+    if is_keyed:
+        payments.key_by("cents").to("overlaps", Overlaps(), max_in_flight=2)
+    else:
+        payments.to("overlaps", Overlaps(), key=["cents"], max_in_flight=2)
     assert max(complete_topology(payments.builder.create_topology(), burst=4).emitted("overlaps")) == (2,)
+
+
+def test_blocking_of_to_applies_to_a_plain_bolt_and_warns_for_an_async_one(payments):
+    class Plain(Bolt):
+        outputs = ("is_blocking",)
+
+        def execute(self, tup):
+            self.emit([self.blocking])
+
+    class Awaits(Bolt):
+        async def execute(self, tup):
+            pass
+
+    payments.to("plain", Plain(), blocking=True)
+    payments.to("awaits", Awaits(), blocking=True)
+    topology = payments.builder.create_topology()
+    assert set(complete_topology(topology).emitted("plain")) == {(True,)}
+    assert [warning.partition(":")[0] for warning in topology.warnings if "blocking" in warning] == ["to('awaits')"]
 
 
 def test_the_tuples_of_a_spout_reach_a_bolt_with_their_fields():
