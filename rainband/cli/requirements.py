@@ -94,7 +94,7 @@ def _add_file(listed: ListedRequirements, file: Path, script: Path, warn: Callab
     """Add the packages of one file. Those of a project come from its lock, if that is current."""
     from rainband.packaging.locks import LOCK, find_lock
     from rainband.packaging.requirements import read_requirements
-    from rainband.supervisor.environments import build_wheel, export_lock
+    from rainband.supervisor.environments import build_wheel, export_lock, is_for_this_host
 
     newest = "so the job gets the newest versions that are allowed, which you may not have tested"
     untested = f"{newest}. Run: uv lock"
@@ -124,17 +124,18 @@ def _add_file(listed: ListedRequirements, file: Path, script: Path, warn: Callab
     print_note(f"using the versions in {lock.file}")
     lines, local_packages = lock.split_export(export)
     listed.lines += lines
-    listed.built_wheels += map(build_wheel, local_packages)
+    listed.built_wheels += [build_wheel(path) for path, marker in local_packages if is_for_this_host(marker)]
 
 
 def install_listed(listed: ListedRequirements) -> list[str]:
     """Pin the requirements, and make their packages importable here. Returns the pins. Raises a RainbandError."""
-    from rainband.packaging.requirements import cache_folder
+    from rainband.packaging.requirements import EXCLUDED, OVERRIDDEN, cache_folder
     from rainband.supervisor import environments
 
     pinned = environments.resolve(listed.lines, listed.directory) if listed.lines else []
     pinned += dict.fromkeys(wheel.as_uri() for wheel in listed.built_wheels)
     if pinned:
+        pinned += [line for line in listed.lines if line.startswith((OVERRIDDEN, EXCLUDED))]
         environment = environments.build(pinned, Path.cwd(), cache_folder() / "environments")
         sys.path.insert(0, str(environments.packages_of(environment)))
         site.addsitedir(sys.path[0])

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 from urllib.parse import unquote
@@ -11,11 +11,19 @@ from urllib.parse import unquote
 import msgspec
 
 from rainband.errors import UsageError
-from rainband.packaging.requirements import package_in, read_pyproject, read_text, split_lines, tidy_lines
+from rainband.packaging.requirements import (
+    EXCLUDED,
+    OVERRIDDEN,
+    package_in,
+    read_pyproject,
+    read_text,
+    split_lines,
+    tidy_lines,
+)
 
 LOCK = "uv.lock"
 PYPROJECT = "pyproject.toml"
-LOCAL = re.compile(r"(?:-e )?((?:\.|/|file:).*?)(?: ;.*|\s+--hash.*)?")
+LOCAL = re.compile(r"(?:-e )?((?:\.|/|file:).*?)(?: ; (.*?))?(?:\s+--hash.*)?")
 
 
 class Dependency(msgspec.Struct):
@@ -33,8 +41,14 @@ class LockedPackage(msgspec.Struct, rename="kebab"):
         return next(((root / self.source[kind]).resolve() for kind in kinds if kind in self.source), None)
 
 
+class Manifest(msgspec.Struct):
+    overrides: list[dict[str, Any]] = []
+    excludes: list[Any] = []
+
+
 class LockContents(msgspec.Struct):
     package: list[LockedPackage] = []
+    manifest: Manifest = msgspec.field(default_factory=Manifest)
 
 
 @dataclass(frozen=True)
@@ -44,13 +58,18 @@ class Lock:
     root: Path
     project: Path
     packages: list[LockedPackage]
+    manifest: Manifest
 
     @property
     def file(self) -> Path:
         return self.root / LOCK
 
-    def split_export(self, export: str) -> tuple[list[str], list[Path]]:
-        """Return the requirement lines in the output of `uv export`, and the local packages, which must be uploaded."""
+    def list_members(self) -> list[Path]:
+        folders = [package.locate(self.root, "editable", "virtual") for package in self.packages]
+        return [folder for folder in folders if folder is not None]
+
+    def split_export(self, export: str) -> tuple[list[str], list[tuple[Path, str]]]:
+        """Return the requirement lines in the output of `uv export`, and each local package with its marker."""
         needed = self._find_needed()
         supplied = [
             package.locate(self.root, "editable", "directory", "path")
@@ -62,11 +81,20 @@ class Lock:
         for line in split_lines(export):
             if local := LOCAL.fullmatch(line):
                 path = unquote(local[1].removeprefix("file://")) if local[1].startswith("file:") else local[1]
-                local_packages.append((self.root / path).resolve())
+                local_packages.append(((self.root / path).resolve(), local[2] or ""))
             elif package_in(line) in needed:
                 pins.append(line)
         lines = [*self._list_indexes(), *tidy_lines(pins, self.file)] if pins else []
-        return lines, [path for path in local_packages if path not in supplied]
+        return [*lines, *self._list_exceptions()], [entry for entry in local_packages if entry[0] not in supplied]
+
+    def _list_exceptions(self) -> list[str]:
+        """Return the lines for the packages of which the lock does not install what other packages require."""
+        required = {dependency.name for package in self.packages for dependency in package.dependencies}
+        # A member without code is never installed, and the index may have somebody else's package of that name.
+        virtual = [package.name for package in self.packages if "virtual" in package.source]
+        excluded = [*filter(required.__contains__, virtual), *self.manifest.excludes]
+        lines = [OVERRIDDEN + override["name"] for override in self.manifest.overrides if "name" in override]
+        return lines + [EXCLUDED + name for name in excluded if isinstance(name, str)]
 
     def _find_needed(self) -> set[str]:
         """Return the names of all packages but rainband and those that only its core needs. Every host has those."""
@@ -105,26 +133,22 @@ def find_lock(file: Path, script: Path) -> Lock | None:
     """
     folder = file.resolve().parent
     if file.name == LOCK:
-        packages = _read_packages(file)
-        members = [member for member in _list_members(folder, packages) if script.is_relative_to(member)]
-        return Lock(folder, max(members, key=lambda member: len(member.parts), default=folder), packages)
+        lock = _read_lock(folder / LOCK, folder)
+        members = [member for member in lock.list_members() if script.is_relative_to(member)]
+        return replace(lock, project=max(members, key=lambda member: len(member.parts), default=folder))
     if file.name != PYPROJECT or not file.is_file():
         return None
     for root in (folder, *folder.parents):
         if (root / LOCK).is_file():
-            packages = _read_packages(root / LOCK)
-            if root == folder or folder in _list_members(root, packages):
-                return Lock(root, folder, packages)
+            lock = _read_lock(root / LOCK, folder)
+            if root == folder or folder in lock.list_members():
+                return lock
     return None
 
 
-def _list_members(root: Path, packages: list[LockedPackage]) -> list[Path]:
-    folders = [package.locate(root, "editable", "virtual") for package in packages]
-    return [folder for folder in folders if folder is not None]
-
-
-def _read_packages(file: Path) -> list[LockedPackage]:
+def _read_lock(file: Path, project: Path) -> Lock:
     try:
-        return msgspec.toml.decode(read_text(file), type=LockContents).package
+        contents = msgspec.toml.decode(read_text(file), type=LockContents)
     except msgspec.DecodeError as error:
         raise UsageError(f"cannot read {file}: {error}", "Repair it, or delete it and run: uv lock") from None
+    return Lock(file.parent, project, contents.package, contents.manifest)

@@ -26,7 +26,9 @@ from rainband.extras import list_optional_requirements, missing_extra, requireme
 from rainband.host.directories import CODE, write_file
 from rainband.packaging.requirements import (
     BUILT_WHEELS,
+    EXCLUDED,
     HASH,
+    OVERRIDDEN,
     PROJECT_ITSELF,
     REQUIRE_HASHES,
     SOURCE,
@@ -72,7 +74,7 @@ def _compile(lines: Sequence[str], directory: Path) -> list[str]:
     if "--pre" in lines:
         arguments.append("--prerelease=allow")
     listed = [line for line in lines if line not in ("--pre", REQUIRE_HASHES)]
-    with _limits() as limits:
+    with _limits(lines) as limits:
         pins = _uv([*arguments, *limits], listed, directory).splitlines()
     return [pin for pin in pins if pin not in PROJECT_ITSELF]
 
@@ -100,6 +102,17 @@ def export_lock(project: Path, *, check: bool) -> str:
     """Return what a uv project needs at run time, from its lock. With `check`, an outdated lock raises Refused."""
     options = ["--no-default-groups", "--no-emit-project", "--no-header", "--no-annotate"]
     return _uv(["export", "--locked" if check else "--frozen", *options], (), project)
+
+
+def is_for_this_host(marker: str) -> bool:
+    """Whether an environment marker holds. uv shows that by looking for a package with it, where there is none."""
+    if not marker:
+        return True
+    try:
+        _uv(["pip", "compile", "-", "--no-index", "--no-config"], [f"rainband-marker-test ; {marker}"], Path.cwd())
+    except Refused:
+        return True
+    return False
 
 
 def build_wheel(package: Path) -> Path:
@@ -132,7 +145,7 @@ def build(lines: Sequence[str], project: Path, cache: Path) -> Path:
     environment = cache / _name_of(lines, project)
     if not environment.is_dir():
         cache.mkdir(mode=0o700, parents=True, exist_ok=True)
-        with tempfile.TemporaryDirectory(dir=cache) as scratch, _limits() as limits:
+        with tempfile.TemporaryDirectory(dir=cache) as scratch, _limits(lines) as limits:
             fresh = Path(scratch, "new")
             _uv(["venv", "--relocatable", "--no-project", str(fresh)], (), project)
             options = [*limits, *_choose_strategy(lines)]
@@ -199,13 +212,22 @@ def _name_of(lines: Sequence[str], project: Path) -> str:
 
 
 @contextlib.contextmanager
-def _limits() -> Iterator[list[str]]:
-    """Arguments that keep requirements from replacing rainband, or one of its libraries by a version too old."""
+def _limits(lines: Sequence[str]) -> Iterator[list[str]]:
+    """Arguments that keep requirements from replacing rainband, or one of its libraries by a version too old.
+
+    They also apply the overrides and exclusions of a lock, because its project's settings may not be on this host.
+    """
+    limits = {
+        "constraints": requirements_of(None),
+        "excludes": [*SUPPLIED, *[line.removeprefix(EXCLUDED) for line in lines if line.startswith(EXCLUDED)]],
+        "overrides": [line for line in lines if OVERRIDDEN + package_in(line) in lines],
+    }
     with tempfile.TemporaryDirectory() as scratch:
-        constraints, excludes = Path(scratch, "constraints.txt"), Path(scratch, "excludes.txt")
-        constraints.write_text("\n".join(requirements_of(None)))
-        excludes.write_text("\n".join(SUPPLIED))
-        yield ["--constraints", str(constraints), "--excludes", str(excludes)]
+        arguments = []
+        for option in filter(limits.get, limits):
+            (file := Path(scratch, f"{option}.txt")).write_text("\n".join(limits[option]), "utf-8")
+            arguments += [f"--{option}", str(file)]
+        yield arguments
 
 
 def _uv(

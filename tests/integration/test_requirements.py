@@ -14,7 +14,7 @@ import pytest
 
 from kit.chaos import wait
 from rainband import Client
-from rainband.cli.requirements import list_requirements
+from rainband.cli.requirements import install_listed, list_requirements
 from rainband.errors import Refused, UsageError
 from rainband.packaging.requirements import read_header, read_requirements
 from rainband.supervisor.embedded import EmbeddedCluster
@@ -176,6 +176,7 @@ def pin(file, script="job.py"):
 
 
 LOCAL_INDEX = '[tool.uv]\nno-index = true\nfind-links = ["wheels"]\n'
+UV_BUILD = '[build-system]\nrequires = ["uv_build"]\nbuild-backend = "uv_build"'
 
 
 @pytest.mark.usefixtures("offline")
@@ -225,6 +226,52 @@ def test_a_lock_gives_the_packages_of_an_extra_but_not_rainbands_own(tmp_path):
 
 
 @pytest.fixture
+def install(offline, tmp_path, monkeypatch):
+    """Locks a project, installs it from outside its folder as a supervisor does, and returns the packages."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(sys, "path", list(sys.path))
+    monkeypatch.setenv("PATH", os.environ["PATH"])
+
+    def install(project):
+        lock(project)
+        install_listed(list_requirements("job.py", [str(project / "uv.lock")], None, [], submitting=True))
+        return sorted(name.removesuffix(".dist-info") for name in os.listdir(sys.path[0]) if "dist-info" in name)
+
+    return install
+
+
+def test_the_overrides_and_exclusions_of_a_lock_apply_without_its_project(install, tmp_path):
+    wheels = tmp_path / "shop" / "wheels"
+    make_wheel(wheels, "greeting", 1, ["words<2", "huge"])
+    for name, version in ("words", 1), ("words", 2), ("huge", 1):
+        make_wheel(wheels, name, version)
+    settings = 'override-dependencies = ["words>=2"]\nexclude-dependencies = ["huge"]'
+    write_project(wheels.parent, "shop", ["greeting"], LOCAL_INDEX + settings)
+    assert install(wheels.parent) == ["greeting-1", "words-2"]
+
+
+def test_a_member_without_code_is_not_taken_from_the_index(install, tmp_path):
+    make_wheel((root := tmp_path / "shop") / "wheels", "basics", 1)
+    members = 'workspace.members = ["basics", "words"]\nsources.basics.workspace = true\n'
+    write_project(root, "shop", ["words"], LOCAL_INDEX + members + "sources.words.workspace = true")
+    write_project(root / "basics", "basics", [], "[tool.uv]\npackage = false")
+    write_project(root / "words", "words", ["basics"], UV_BUILD)
+    (root / "words" / "src" / "words").mkdir(parents=True)
+    (root / "words" / "src" / "words" / "__init__.py").touch()
+    assert install(root) == ["words-1"]
+
+
+def test_a_local_package_for_another_platform_is_left_out(install, tmp_path):
+    sources = []
+    for version, relation in (1, "=="), (2, "!="):
+        make_wheel(tmp_path / "shop", "driver", version)
+        marker = f"sys_platform {relation} '{sys.platform}'"
+        sources.append(f'{{path = "driver-{version}-py3-none-any.whl", marker = "{marker}"}}')
+    write_project(tmp_path / "shop", "shop", ["driver"], f"[tool.uv.sources]\ndriver = [{', '.join(sources)}]")
+    assert install(tmp_path / "shop") == ["driver-1"]
+
+
+@pytest.fixture
 def served(tmp_path):
     """The URL of `tmp_path`."""
     with ThreadingHTTPServer(("127.0.0.1", 0), partial(SimpleHTTPRequestHandler, directory=tmp_path)) as server:
@@ -269,8 +316,7 @@ def test_members_of_a_workspace_reach_the_workers(tmp_path):
     make_wheel(root / "wheels", "words", 1)
     (root / "pyproject.toml").write_text(LOCAL_INDEX + 'workspace.members = ["app", "greeting"]')
     write_project(root / "app", "app", ["greeting"], "[tool.uv.sources]\ngreeting.workspace = true")
-    backend = '[build-system]\nrequires = ["uv_build"]\nbuild-backend = "uv_build"'
-    write_project(root / "greeting", "greeting", ["words"], backend)
+    write_project(root / "greeting", "greeting", ["words"], UV_BUILD)
     (module := root / "greeting" / "src" / "greeting" / "__init__.py").parent.mkdir(parents=True)
     module.write_text("from words import TEXT")
     lock(root)
@@ -291,6 +337,14 @@ def test_members_of_a_workspace_reach_the_workers(tmp_path):
         wait(lambda: seen.read_text() == "edited without a new version")
         (root / "app" / "job.py").write_text(JOB.format(seen=str(seen)).partition("///\n")[2].replace("greeting", "os"))
         assert "has requirements, but the new one has none" in submit("--replace", "--dry-run").stderr
+
+
+@pytest.mark.usefixtures("offline")
+def test_the_hash_of_an_overridden_package_is_checked(tmp_path):
+    make_wheel(tmp_path, "words", 1)
+    lines = ["--no-index", "-f .", f"words==1 --hash=sha256:{'0' * 64}", "# overridden: words"]
+    with pytest.raises(Refused, match="Hash mismatch"):
+        build(lines, tmp_path, tmp_path / "cache")
 
 
 @pytest.mark.usefixtures("offline")
