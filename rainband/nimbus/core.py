@@ -25,6 +25,7 @@ from rainband.nimbus.checkpointing.position_records import read_positions, save_
 from rainband.nimbus.deploys.bundle_store import BundleStore
 from rainband.nimbus.deploys.commands import Commands
 from rainband.nimbus.deploys.early_copies import EarlyCopies
+from rainband.nimbus.deploys.error_memory import store_new_causes
 from rainband.nimbus.deploys.load_checks import LoadChecks
 from rainband.nimbus.deploys.savepoint_requests import SavepointRequests
 from rainband.nimbus.deploys.submits import Submits
@@ -202,6 +203,8 @@ class NimbusCore:
         by_id = self._topologies.by_id
         for topology_id, known in by_id.items():
             self._topologies.attempt(topology_id, partial(self._bad_hosts.look, known, now))
+            if known.reports.error_log.new_causes:
+                store_new_causes(self._topologies, known)
         save = partial(save_positions, by_id.values(), self._store, self.epoch, now)
         self._topologies.attempt("the record of spout positions", save)
 

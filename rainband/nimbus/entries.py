@@ -17,6 +17,7 @@ import msgspec
 
 from rainband.cluster.store import Change, Delete, Put
 from rainband.errors import InvalidTopology
+from rainband.metrics.new_errors import Deploy, FirstSeen
 from rainband.nimbus.deploys.lifecycle import Phase, TopologyAction, TopologyEvent, step
 from rainband.nimbus.placement.scheduler import workers_wanted
 from rainband.records.checkpoints import Checkpoint
@@ -89,6 +90,8 @@ class TopologyRow(Record, frozen=True):
     supersedes: tuple[str, ...] = ()  # see `Restore`
     stands_by_for: tuple[str, int] | None = None  # a run and its last checkpoint, from which this copy was put on hold
     moved_from: str = ""  # see `Restore`. Only until the first manifest
+    deploy: Deploy | None = None  # the one that started this version: see `error_memory.py`
+    errors_first_seen: FirstSeen = {}
 
 
 @dataclass(frozen=True)

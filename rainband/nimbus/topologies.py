@@ -244,9 +244,7 @@ class KnownTopologies:
         # If there are too few slots, it is placed as soon as there are more.
         known = KnownTopology(entry, WorkerReports(self._each_error), missing=schedule.missing)
         if instead_of is not None:
-            earlier = self.by_id[instead_of.topology_id].statistics
-            known.statistics.follow(earlier)
-            known.statistics.note_deploy(earlier, instead_of, entry)
+            known.statistics.follow(self.by_id[instead_of.topology_id].statistics)
             self._update_memory(instead_of, None)
             if not instead_of.is_rescaling:
                 self.registry.stop_avoiding(entry.name)

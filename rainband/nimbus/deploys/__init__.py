@@ -10,7 +10,7 @@ example when nothing is pending (`pauses`).
 When a topology is replaced, the new one is stored in the row of the old one. So the old one ends and the new one begins
 in a single write, and no crash in between can lose the positions of the spouts (`handover`). The earlier `versions`
 pass on in the same row. Before that, supervisors load the new code, and then the savepoint, in a process that needs no
-slot (`load_checks`). `client/deploys.py` has the steps.
+slot (`load_checks`). `client/deploys.py` has the steps. `error_memory` stores which errors each version has had.
 
 Task ids are part of frames, files and the names of batches. So a rebalance that changes the tasks is a handover to a
 successor too (`rescaling`), which Nimbus drives alone.

@@ -25,6 +25,7 @@ from rainband.errors import Refused
 from rainband.nimbus.checkpointing.savepoints import is_paused_to_copy
 from rainband.nimbus.deploys import admission, pauses, rescaling, versions
 from rainband.nimbus.deploys.early_copies import EarlyCopies
+from rainband.nimbus.deploys.error_memory import describe_deploy
 from rainband.nimbus.deploys.handover import handed_on
 from rainband.nimbus.deploys.lifecycle import Phase, TopologyAction, TopologyEvent
 from rainband.nimbus.entries import TopologyEntry
@@ -261,7 +262,10 @@ class Transitions:
             row = msgspec.structs.replace(following.row, positions=positions, status=resume, resume=resume)
         else:
             row = versions.taking_over(following.row, reached, positions)
-        new = self._topologies.add(TopologyEntry(row, plan).with_row(start=start, tallies=tallies), instead_of=old)
+        entry = TopologyEntry(row, plan).with_row(start=start, tallies=tallies)
+        if not old.is_rescaling:
+            entry = entry.with_row(deploy=describe_deploy(known, entry))
+        new = self._topologies.add(entry, instead_of=old)
         if old.is_rescaling:
             new.statistics.continue_rescaled(known.statistics, old.plan, plan)
             if not plan.has_state and known.reports.running(old) and not known.reports.quiet:

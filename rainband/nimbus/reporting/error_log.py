@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import OrderedDict
+from collections import OrderedDict, deque
 from collections.abc import Hashable, Iterable
 
 import msgspec
@@ -24,6 +24,7 @@ class ErrorLog:
 
     def __init__(self, each: bool = False) -> None:
         self.each = each
+        self.new_causes: deque[ErrorRecord] = deque(maxlen=ERRORS_MAX)  # the first error of each, until it is stored
         self._groups: dict[Hashable, ErrorRecord] = {}
         self._seen: OrderedDict[Hashable, None] = OrderedDict()
 
@@ -37,6 +38,8 @@ class ErrorLog:
             if len(self._seen) > ERRORS_MAX:
                 self._seen.popitem(last=False)
             group = error_id if self.each else (error.component, cause_in(error))
+            if error.count and group not in self._groups:
+                self.new_causes.append(error)
             self._groups[group] = joined(self._groups.pop(group, None), error)  # the newest is the last
             alike = [group for group, known in self._groups.items() if known.component == error.component]
             if len(alike) > (ERRORS_MAX if self.each else CAUSES_MAX):

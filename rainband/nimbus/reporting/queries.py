@@ -145,7 +145,7 @@ class Queries:
         error, terms = self._write_error(known), terms_of(entry.plan)
         unsaved = [*self._backups.findings(entry, now, wall), *self._manifests.findings(entry), *suspect_tables(entry)]
         unsaved += [*broken_links(known, now), *avoided_hosts(self._registry, entry.name, now)]
-        lately = known.statistics.lately(now, wall)
+        lately = known.statistics.lately(now, wall, entry.row)
         return with_health(statistics, lately, entry.plan.has_state, overdue_s, error, terms, unsaved)
 
     def _write_error(self, known: KnownTopology) -> str:
@@ -155,7 +155,7 @@ class Queries:
     def _errors(self, request: GetErrors, now: float, wall: float) -> Response:
         known = self._topologies.find(request.name)
         views.check_component(known.entry, request.component)
-        return Errors(known.statistics.errors(request.component))
+        return Errors(known.statistics.errors(known.entry.row, request.component))
 
     def _ask_workers(self, request: GetAnswers, now: float, wall: float) -> Response:
         entry = self._topologies.find(request.name).entry

@@ -9,12 +9,11 @@ from math import inf
 import msgspec
 
 from rainband.metrics.diagnosis import diagnose
-from rainband.metrics.new_errors import Deploy, traits_of
 from rainband.metrics.standstill import standstill
 from rainband.metrics.sums import lasting, plus, without_histograms
 from rainband.metrics.trends import LATELY_S, Lately, trends_of
 from rainband.nimbus.deploys.rescaling import renumbered
-from rainband.nimbus.entries import TopologyEntry
+from rainband.nimbus.entries import TopologyEntry, TopologyRow
 from rainband.nimbus.reporting.plan_traits import terms_of
 from rainband.nimbus.reporting.rates import Rates
 from rainband.nimbus.reporting.retired_totals import RetiredTotals, edges_with, streams_with
@@ -38,7 +37,6 @@ class TopologyStatistics:
         self.rebalance_outcome = RebalanceOutcome.OK
         self._given_up_before: dict[str, int] = {}
         self._forget_at = -inf  # what its predecessor has given up
-        self._deploy: Deploy | None = None
 
     def continue_rescaled(self, earlier: TopologyStatistics, old: Plan, new: Plan) -> None:
         """Take over the totals of a predecessor with other numbers of tasks."""
@@ -76,30 +74,10 @@ class TopologyStatistics:
         self._given_up_before = dict(Counter(lately.given_up_before) + Counter(recent))
         self._forget_at = earlier.reports.heard_at + LATELY_S if recent else earlier._forget_at
 
-    def note_deploy(self, earlier: TopologyStatistics, old: TopologyEntry, new: TopologyEntry) -> None:
-        """Remember the errors of the version before, to recognize those that are new. A rescaling is no deploy."""
-        if old.is_rescaling:
-            self._deploy = earlier._deploy
-            return
-        kept = old.plan.components.keys() & new.plan.components.keys()
-        old_errors = set(traits_of(earlier.reports.errors(), kept))
-        before_that = set(earlier._deploy.old_errors if earlier._deploy else ())
-        if new.row.rollback_to:  # the errors of the version that it undoes do not become routine
-            old_errors = before_that
-        elif old.row.rollback_to:  # the same code has run before, and may have met more errors then
-            old_errors |= before_that
-        self._deploy = Deploy(
-            at=new.row.submitted_at,
-            old_errors=old_errors,
-            kept_components=kept,
-            rollback_to=0 if new.row.rollback_to else old.row.version,
-            needs_old_state=new.row.start is not None and new.row.start.skips_unloadable,
-        )
-
-    def errors(self, component: str | None = None) -> tuple[ErrorRecord, ...]:
+    def errors(self, row: TopologyRow, component: str | None = None) -> tuple[ErrorRecord, ...]:
         """The errors of one component or of all. After a deploy, each says whether it is new."""
         errors = self.reports.errors(component)
-        return errors if self._deploy is None else self._deploy.mark(errors)
+        return errors if row.deploy is None else row.deploy.mark(errors, row.errors_first_seen)
 
     def statistics(
         self,
@@ -173,7 +151,8 @@ class TopologyStatistics:
         beats = [heard.beat for heard in self.reports.newest.values() if heard.beat.generation == assignment.generation]
         return summed([assignment.tallies, *[tallies_of(beat.tasks) for beat in beats]])
 
-    def lately(self, now: float, wall: float = 0.0) -> Lately:
+    def lately(self, now: float, wall: float = 0.0, row: TopologyRow | None = None) -> Lately:
+        """The recent past. With the topology's `row`, it includes the errors that began with the last deploy."""
         trends = trends_of(heard.recent.trends for heard in self.reports.newest.values() if heard.present)
         before = self._given_up_before if now < self._forget_at else {}
         return Lately(
@@ -181,8 +160,8 @@ class TopologyStatistics:
             self.reports.crash_loop.in_a_row(now, self.reports.newest),
             self.reports.crash_loop.lost(now),
             before,
-            self._deploy,
-            [error for error in self.errors() if error.is_new] if self._deploy else (),
+            row.deploy if row else None,
+            [error for error in self.errors(row) if error.is_new] if row and row.deploy else (),
             wall,
         )
 

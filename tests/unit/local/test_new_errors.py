@@ -163,9 +163,9 @@ def error(text, line="", component="parse", at=1.0):
     ids=["same line", "same message", "other key", "other exception", "other component", "much later"],
 )
 def test_errors_are_recognized_by_their_line_of_code_or_their_message(later, is_new):
-    kept = {"parse", "total"}
-    old_errors = set(new_errors.traits_of([error("KeyError: 'jam'", "prices[item]")], kept))
-    (marked,) = new_errors.Deploy(0.0, old_errors, kept, rollback_to=1).mark([later])
+    fingerprints = new_errors.fingerprints_of(error("KeyError: 'jam'", "prices[item]"))
+    old_errors = tuple([("parse", fingerprint) for fingerprint in fingerprints])
+    (marked,) = new_errors.Deploy(0.0, old_errors, ("parse", "total"), rollback_to=1).mark([later], {})
     assert marked.is_new is is_new
 
 

@@ -16,12 +16,13 @@ from rainband.cluster.store import Change
 from rainband.errors import StoreError
 from rainband.nimbus.core import NimbusCore
 from rainband.nimbus.entries import read_entries
-from rainband.records.heartbeats import HeartbeatReply, WorkerHeartbeat
+from rainband.records.heartbeats import ErrorRecord, HeartbeatReply, WorkerHeartbeat
 from rainband.records.placement import TopologyStatus
 from rainband.records.requests import (
     Done,
     Download,
     Failure,
+    GetErrors,
     GetTopology,
     Kill,
     Piece,
@@ -212,3 +213,31 @@ def test_the_code_of_the_new_one_is_kept_while_it_waits() -> None:
     for now in range(0, 3000, 20):
         scene.hear(float(now), paused=True, pending=1)
     assert scene.ask(Download(digest, 0, 100)) == Piece(code, len(code))
+
+
+def raised(text: str, after_s: float) -> ErrorRecord:
+    return ErrorRecord("split", 6, "a", 6700, WALL + after_s, text, cause=text.partition(":")[0], code="bug")
+
+
+def test_a_standby_still_knows_which_errors_began_with_the_deploy() -> None:
+    scene = Scene()
+    scene.hear(1.0, pending=3, errors=(raised("ValueError: 'a' is no number", -9),))
+    scene.restart()  # without the history of the last leader, as after a failover
+    new = scene.submitted(word_count(), replace=True, wait_s=0.0)
+    scene.hear(1.0)
+    assert scene.look().topology_id == new
+    scene.store.full = True
+    scene.hear(2.0, pending=3, errors=(raised("KeyError: 'discount'", 2),))
+    scene.store.full = False
+    scene.hear(3.0, pending=3)
+
+    scene.restart()
+    texts = ["ValueError: 'b' is no number", "KeyError: 'discount'", "TypeError: an hour later"]
+    errors = raised(texts[0], 5), raised(texts[1], 3600), raised(texts[2], 3601)
+    scene.hear(1.0, pending=3, errors=errors)
+    assert [(error.error, error.is_new) for error in scene.ask(GetErrors("wc")).errors] == [
+        (texts[0], False),
+        (texts[1], True),
+        (texts[2], False),
+    ]
+    assert not any(b"discount" in value for value in scene.store.read_all().values.values())

@@ -1,0 +1,58 @@
+"""Keeps in a topology's row what `metrics/new_errors.py` needs to tell which errors began with a deploy. Pure.
+
+The error log will not do, because a standby that takes over does not have it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from rainband.metrics.new_errors import Deploy, FirstSeen, fingerprints_of
+from rainband.nimbus.entries import TopologyEntry
+from rainband.nimbus.topologies import KnownTopologies, KnownTopology
+from rainband.records.heartbeats import ErrorRecord
+
+FINGERPRINTS_MAX = 100  # of one component. This also limits the writes to the store
+
+
+def store_new_causes(topologies: KnownTopologies, known: KnownTopology) -> None:
+    """Store when each kind of error first occurred. If the write fails, the next call tries again."""
+    entry = known.entry
+    errors = known.reports.error_log.new_causes
+    first_seen = with_errors(entry.row.errors_first_seen, errors)
+    is_stored = first_seen == entry.row.errors_first_seen
+    if is_stored or topologies.try_write(entry, entry.with_row(errors_first_seen=first_seen)):
+        errors.clear()
+
+
+def describe_deploy(earlier: KnownTopology, new: TopologyEntry) -> Deploy:
+    """Return the deploy by which `new` replaces the version `earlier`."""
+    old = earlier.entry
+    kept = old.plan.components.keys() & new.plan.components.keys()
+    errors = [(name, fingerprint) for name, times in old.row.errors_first_seen.items() for fingerprint in times]
+    for error in earlier.reports.errors():
+        errors += [(error.component, fingerprint) for fingerprint in fingerprints_of(error)]
+    old_errors = {(name if name in kept else "", fingerprint) for name, fingerprint in errors}
+    before_that = set(old.row.deploy.old_errors if old.row.deploy else ())
+    if new.row.rollback_to:  # the errors of the version that it undoes do not become routine
+        old_errors = before_that
+    elif old.row.rollback_to:  # the same code has run before, and may have met more errors then
+        old_errors |= before_that
+    return Deploy(
+        at=new.row.submitted_at,
+        old_errors=tuple(sorted(old_errors)),
+        kept_components=tuple(sorted(kept)),
+        rollback_to=0 if new.row.rollback_to else old.row.version,
+        needs_old_state=new.row.start is not None and new.row.start.skips_unloadable,
+    )
+
+
+def with_errors(first_seen: FirstSeen, errors: Iterable[ErrorRecord]) -> FirstSeen:
+    """Return a copy of `first_seen` that includes these errors."""
+    updated = {component: dict(times) for component, times in first_seen.items()}
+    for error in errors:
+        times = updated.setdefault(error.component, {})
+        for fingerprint in fingerprints_of(error):
+            if len(times) < FINGERPRINTS_MAX:
+                times.setdefault(fingerprint, error.first_at or error.at)
+    return updated
