@@ -17,19 +17,21 @@ def name_exports(level: str) -> dict[str, str]:
     return names
 
 
-def describe_exports(level: str) -> dict[str, tuple[str, str]]:
-    """Return the kind and description of those metrics, by name."""
+def describe_exports(level: str, *fields: str) -> dict[str, tuple[str, str]]:
+    """Return the kind and description of those metrics, by name: for these `fields`, or else for all."""
     metrics = {}
-    for field, name in name_exports(level).items():
+    names = name_exports(level)
+    for field in fields or names:
         measure = TASK_MEASURES[field]
         description = measure.description
         if level == "task" and measure.task_description:
             description = measure.task_description
-        metrics[name] = ("counter" if measure.is_cumulative else "gauge", description)
+        metrics[names[field]] = ("counter" if measure.is_cumulative else "gauge", description)
     return metrics
 
 
-# name: (kind, description)
+# name: (kind, description), in the order of a scrape. Fields are named here only to keep the places that they have
+# always had. A new one needs no entry.
 METRICS = {
     "supervisors": ("gauge", "Live and lost supervisors"),
     "slots": ("gauge", "Used and free slots on live supervisors"),
@@ -71,13 +73,15 @@ METRICS = {
     "checkpoint_written_bytes": ("gauge", "Bytes written by the last checkpoint"),
     "checkpoint_size_bytes": ("gauge", "Size of all files that the last checkpoint needs"),
     "checkpoint_tuples_in_flight": ("gauge", "Tuples in flight that were saved with the last checkpoint"),
-    **describe_exports("component"),
+    **describe_exports("component", "emitted", "executed", "failed", "errors", "dead_letters", "late"),
     "component_lateness_needed_seconds": ("gauge", "The lateness_s that would have kept its late rows"),
+    **describe_exports("component", "queued"),
     "component_busy_ratio": ("gauge", "Share of the time in calls of user code"),
     "component_blocked_ratio": ("gauge", "Share of the time blocked by backpressure"),
     "component_latency_p50_seconds": ("gauge", "Bolt call or tuple tree latency: median"),
     "component_latency_p99_seconds": ("gauge", "Bolt call or tuple tree latency: 99th percentile"),
     "component_tasks": ("gauge", "Tasks of the component"),
+    **describe_exports("component"),
     "component_lag": ("gauge", "Rows waiting in the source of the spout"),
     "component_latency_seconds": ("histogram", "Bolt call or tuple tree latency"),
     "sink_info": ("gauge", "Always 1. The label delivery is exactly-once or at-least-once"),

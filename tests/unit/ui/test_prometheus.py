@@ -28,6 +28,16 @@ def test_samples_of_one_metric_stand_together_under_what_it_says() -> None:
     assert 'rainband_user_value{topology="wc",component="count",name="open",task="3"} NaN\n' in text
 
 
+def test_metrics_of_components_keep_their_order() -> None:
+    count = ComponentStatistics("count", lateness_needed_s=1.0)
+    text = exposition(CLUSTER, [Statistics("wc", components={"count": count})], 0.0)
+    names = [line.split()[2] for line in text.splitlines() if line.startswith("# TYPE rainband_component_")]
+    assert " ".join(names).replace("rainband_component_", "").startswith(
+        "emitted_total executed_total failed_total errors_total dead_letters_total late_total lateness_needed_seconds "
+        "queued busy_ratio blocked_ratio tasks acked_total retrying"
+    )
+
+
 def test_each_sink_has_its_mode_and_its_delay() -> None:
     sink = ComponentStatistics("out", delivery="at-least-once", delay=Latency(3, 0.004, 0.02), delay_totals={-140: 3})
     found = samples(exposition(CLUSTER, [Statistics("t", components={"out": sink, "b": ComponentStatistics("b")})], 0))
