@@ -10,6 +10,11 @@ from rainband.worker.failures.outage import OUTAGE_ROWS
 from rainband.worker.tasks.local_task import LocalBolt
 
 RECONNECT = "If a connection has broken, reopen it in after_failure(error) of the bolt or step."
+# A closed connection may raise anything, even a ValueError. But usually such an error has another cause.
+MAYBE_RECONNECT = (
+    "Check the error for a bug or bad data. Only if a broken connection is the cause, "
+    "reopen it in after_failure(error) of the bolt or step."
+)
 
 
 def with_reconnect_advice(count: TaskCount, bolt: LocalBolt) -> TaskCount:
@@ -22,7 +27,7 @@ def with_reconnect_advice(count: TaskCount, bolt: LocalBolt) -> TaskCount:
         return replace(count, advice=f"{RECONNECT} {count.advice}".strip())
     # Without state, only the spouts know of an outage. Health shows the advice while many rows fail.
     if count.outage or (not bolt.context.plan.has_state and count.errors >= OUTAGE_ROWS):
-        return replace(count, advice=f"{count.advice} {RECONNECT}".strip())
+        return replace(count, advice=f"{count.advice} {MAYBE_RECONNECT}".strip())
     return count
 
 

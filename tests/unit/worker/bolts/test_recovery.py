@@ -370,6 +370,23 @@ def test_a_test_raises_the_error_of_a_broken_hook():
         complete_topology(job(rows(1), Typo()))
 
 
+class Buggy(Bolt):
+    def execute(self, tup):
+        int("one")
+
+
+@pytest.mark.parametrize("has_state", [True, False])
+def test_health_suspects_a_bug_before_a_broken_connection(cluster, has_state):
+    source = PushSource(outputs=["n", "key"])
+    running = cluster.submit(job(source, Buggy(), has_state))
+    for n in range(120):
+        source.put({"n": n, "key": n})
+    cluster.advance(4)
+    cures = " ".join([finding.cure for finding in running.statistics().health.findings])
+    assert "for a bug or bad data. Only if a broken connection is the cause, reopen it in after_failure" in cures
+    running.kill(wait_s=0)
+
+
 class Older(Plain):
     def after_failure(self, tup, error):
         raise AssertionError
