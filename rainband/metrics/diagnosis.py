@@ -7,7 +7,7 @@ is at its limit.
 
 >>> lines = ComponentStatistics("lines", kind="spout", tasks=1)
 >>> print(diagnose(Statistics("wc", window_s=5.0, components={"lines": lines})).text)
-Keeping up, with spare capacity: `lines` has nothing to emit 100 % of the time.
+Keeping up, with spare capacity: `lines` is waiting for new rows 100 % of the time.
 """
 
 from __future__ import annotations
@@ -188,10 +188,12 @@ def _slow_source(spout: ComponentStatistics, backlog: str | Hint = "") -> Diagno
         text = f"The source is the limit: `{name}` spends {percent(spout.busy)} of its time in next_tuple."
         cure = backlog or "Read more per call, or give it more tasks and workers."
         return Diagnosis.of(Cause.SLOW_SOURCE, text, cure, name)
-    idle = f"`{name}` has nothing to emit {percent(1.0 - spout.busy - spout.blocked)} of the time."
+    idle = f"{percent(1.0 - spout.busy - spout.blocked)} of the time."
     if backlog := backlog or _unread_rows([spout]):
-        return Diagnosis.of(Cause.SLOW_SOURCE, f"The source is the limit: {idle}", backlog, name)
-    return Diagnosis(Cause.SLOW_SOURCE, f"Keeping up, with spare capacity: {idle}", component=name)
+        text = f"The source is the limit: `{name}` has nothing to emit {idle}"
+        return Diagnosis.of(Cause.SLOW_SOURCE, text, backlog, name)
+    text = f"Keeping up, with spare capacity: `{name}` is waiting for new rows {idle}"
+    return Diagnosis(Cause.SLOW_SOURCE, text, component=name)
 
 
 def _unread_rows(spouts: Iterable[ComponentStatistics]) -> str:

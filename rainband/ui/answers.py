@@ -90,6 +90,7 @@ class GraphComponent(Record, frozen=True):
     guarantee: str = ""
     resources: dict[str, float] = {}  # of each executor
     is_sink: bool = False
+    is_helper: bool = False  # a stream has added it, only to compute keys or to convert rows
 
 
 class GraphEdge(Record, frozen=True):

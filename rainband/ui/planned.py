@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import Any
 
 from rainband.config.masking import masked
 from rainband.config.options import COMPONENT, DAEMON, OPTIONS
-from rainband.topology.plan import InputPlan, Plan
+from rainband.topology.plan import ComponentPlan, InputPlan, Plan
 from rainband.ui.answers import GraphComponent, GraphEdge, Setting, Settings, TopologyGraph
 
 
@@ -25,6 +26,7 @@ def graph_of(plan: Plan) -> TopologyGraph:
             found.guarantee,
             dict(plan.resources.get(name, {})),
             found.sink_key is not None,
+            is_helper=is_helper(found),
         )
         for name, found in own.items()
     }
@@ -35,6 +37,12 @@ def graph_of(plan: Plan) -> TopologyGraph:
         if source.component in own
     ]
     return TopologyGraph(components, tuple(edges), plan.steps)
+
+
+def is_helper(component: ComponentPlan) -> bool:
+    """Whether it only runs a stream's `key_by` or `rows`, and is named after that for lack of a user's function."""
+    method = component.type_name.partition("(")[0]
+    return method in ("key_by", "rows") and re.fullmatch(rf"(.+\.)?{method}(-\d+)?", component.id) is not None
 
 
 def grouping_of(source: InputPlan) -> str:

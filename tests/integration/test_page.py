@@ -170,6 +170,18 @@ def test_rows_that_were_given_up_are_shown_and_replayed_on_a_phone(address, brow
     running.wait_until(lambda now: now.components["parse"].acked == 3, timeout_s=60)
 
 
+def test_the_graph_connects_the_neighbors_of_a_hidden_helper(address, browser):
+    browser.open(address)
+    browser.until_text("shop")
+    drawn = browser.run("""import("./steps.js").then(({ without }) => {
+      const edge = (source, target, grouping) => ({ source, target, grouping, tuples: 5, tuples_per_s: 1, blocked: 0 });
+      const edges = [edge("orders", "key_by", "shuffle"), edge("key_by", "count", "fields(key)")];
+      const now = without({ components: { orders: {}, key_by: {}, count: {} }, edges }, ["key_by"]);
+      return [Object.keys(now.components), now.edges.map((edge) => [edge.source, edge.target, edge.grouping])];
+    })""")
+    assert drawn == [["orders", "count"], [["orders", "count", "fields(key)"]]]
+
+
 def test_an_error_that_began_with_a_deploy_links_to_the_rollback(address, browser, cluster):
     cluster.submit(mistaken.topology(30, corrected=True), replace=True).wait_running(timeout_s=60)
     cluster.submit(mistaken.topology(60), replace=True)

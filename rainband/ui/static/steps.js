@@ -70,6 +70,20 @@ export function withTables(now, steps) {
   return { ...now, edges: [...now.edges, ...edges] };
 }
 
+/** The statistics without these components. Their sources are connected directly to their targets. */
+export function without(now, names) {
+  let { edges } = now;
+  for (const name of names) {
+    const [inputs, outputs] = ["target", "source"].map((end) => edges.filter((edge) => edge[end] === name));
+    const bridges = inputs.flatMap((input) => outputs.map((output) => ({
+      ...output, source: input.source, stream: input.stream, blocked: Math.max(input.blocked, output.blocked),
+      tuples: Math.min(input.tuples, output.tuples), tuples_per_s: Math.min(input.tuples_per_s, output.tuples_per_s),
+    })));
+    edges = [...edges.filter((edge) => edge.source !== name && edge.target !== name), ...bridges];
+  }
+  return { ...now, edges, components: Object.fromEntries(Object.entries(now.components).filter(([name]) => !names.includes(name))) };
+}
+
 /** Statistics in which the steps stand for the components, so that `graph` can draw them. */
 export function asSteps(now, steps) {
   const own = (step) => step.components.map((name) => now.components[name]).filter(Boolean);

@@ -12,7 +12,7 @@ import { lettersOf, sentences, verdict, verdictOf } from "./health.js";
 import { ask, poll, queuedIn, Stream } from "./live.js";
 import { Profile } from "./profile.js";
 import { checkpoints, timeAndState } from "./state.js";
-import { asSteps, SHARED, totalOut, withGroupings, withTables } from "./steps.js";
+import { asSteps, SHARED, totalOut, withGroupings, without, withTables } from "./steps.js";
 import { Tap } from "./tap.js";
 import { Trace } from "./trace.js";
 import { bar, labelOf, linkOf, problem, status, table, tabs } from "./words.js";
@@ -81,10 +81,12 @@ export class TopologyPage {
       this.width > 0 && (this.part && now.components[this.part] ? component(this, now) : this.whole(now)));
   }
 
-  /** A topology of SQL is drawn as its tables and views, unless the user asks for its components. */
+  /** A topology of SQL is drawn as its tables and views, and a stream without its helpers, unless the user asks for all components. */
   picture(now) {
     const steps = this.shown === "Steps" && this.plan?.steps.length > 0 && this.plan.steps;
-    const grouped = withGroupings(now, this.plan);
+    const helpers = Object.keys(now.components).filter((name) => this.plan?.components[name]?.is_helper);
+    const needsAttention = (name) => now.components[name].errors > 0 || verdictOf(now, name) || [this.part, now.diagnosis.component].includes(name);
+    const grouped = without(withGroupings(now, this.plan), this.shown === "Steps" ? helpers.filter((name) => !needsAttention(name)) : []);
     const erring = this.errors.filter((error) => isRecent(error)).map((error) => error.component);
     const among = (components) => (steps ? steps.filter((step) => step.components.some((name) => components.includes(name))).map((step) => step.name) : components);
     const partOf = (step) => step.components.find((name) => erring.includes(name) || verdictOf(now, name)) ?? (step.counted_at || step.components[0]);
@@ -95,7 +97,7 @@ export class TopologyPage {
     const choice = (name) => h("button", { type: "button", "aria-pressed": String(this.shown === name), onclick: () => { this.shown = name; this.draw(); } }, name);
     return h("section", { class: "picture", "aria-label": "Topology graph" },
       h("header", { key: "head", class: "title" }, this.origin && h("a", { class: "button", href: this.origin.href }, this.origin.text),
-        this.plan?.steps.length > 0 && h("div", { key: "shown", class: "spans", role: "group", "aria-label": "Shown as" }, ["Steps", "Components"].map(choice))),
+        (this.plan?.steps.length > 0 || helpers.length > 0) && h("div", { key: "shown", class: "spans", role: "group", "aria-label": "Shown as" }, ["Steps", "Components"].map(choice))),
       h("div", { key: "room", class: "room", ref: (element) => this.room.observe(element) },
         this.width > 0 && this.isPlanKnown && graph(steps ? asSteps(grouped, steps) : withTables(grouped, this.plan?.steps ?? []), this.width, among([this.part]), link, new Set(among(erring)))),
       h("ul", { class: "legend" }, LEGEND.filter(([kind]) => !steps || kind.startsWith("arc")).map(([kind, text]) => h("li", null, h("i", { class: kind }), text)),

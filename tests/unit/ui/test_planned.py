@@ -7,7 +7,10 @@ import pytest
 
 from kit.clusters import word_count
 from rainband.config.masking import masked
+from rainband.sinks import PrintSink
+from rainband.sources import IterableSpout
 from rainband.sql import Query
+from rainband.streams import StreamBuilder
 from rainband.ui.answers import GraphEdge
 from rainband.ui.planned import graph_of, settings_of, settings_of_daemons
 
@@ -17,6 +20,17 @@ def test_the_graph_says_how_tuples_are_divided() -> None:
     assert graph.components["split"].outputs == {"default": ("word",)}
     assert graph.components["count"].tasks == 4
     assert GraphEdge("split", "default", "count", "fields(word)") in graph.edges
+
+
+def test_only_bolts_that_the_user_has_not_written_are_helpers() -> None:
+    builder = StreamBuilder("job")
+    orders = builder.source(IterableSpout([], outputs=["user"]))
+    orders.key_by("user").count(name="totals").print(name="counts")
+    orders.key_by("user").count(name="again").print(name="recounts")
+    orders.map(lambda order: order).key_by("user").count(name="mapped").print(name="more")
+    orders.write(PrintSink(), fields=["order"])
+    components = graph_of(builder.create_topology().plan).components
+    assert sorted(name for name in components if components[name].is_helper) == ["key_by", "key_by-2", "rows"]
 
 
 @pytest.mark.parametrize(
