@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import urlsplit
 
 from rainband import TopologyContext, UsageError
+from rainband.error_kinds import with_reason
 from rainband.extras import missing_extra
 
 if TYPE_CHECKING:
@@ -41,12 +42,18 @@ REDIS = System("Redis", ("redis", "unix", "rediss"), "redis", "redis")
 WEBSOCKET = System("the WebSocket server", ("ws", "wss"), "websockets", "websocket")
 
 
+def check_url_or_secret(who: str, url: str, secret: str, example: str) -> None:
+    """Raise UsageError unless exactly one of them is given. The fix shows the `example` URL."""
+    if bool(url) == bool(secret):
+        error = UsageError(f"{who} needs either url= or secret=", f'Write url="{example}"')
+        raise with_reason(error, "no_url", example=example)
+
+
 class Address:
     """Where the connector `who` finds its server: at `url`, or at the URL in `secret`. Raises UsageError."""
 
     def __init__(self, who: str, system: System, url: str, secret: str, tls: Mapping[str, str] | None = None) -> None:
-        if bool(url) == bool(secret):
-            raise UsageError(f"{who} needs either url= or secret=", f'Write url="{system.schemes[0]}://HOST:PORT"')
+        check_url_or_secret(who, url, secret, f"{system.schemes[0]}://HOST:PORT")
         self.who = who
         self.system = system
         self.url = url

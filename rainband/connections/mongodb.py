@@ -10,7 +10,7 @@ from typing import Any
 from urllib.parse import unquote
 
 from rainband import TopologyContext, UsageError
-from rainband.connections.addresses import TIMEOUT_S, checked_names, place_of
+from rainband.connections.addresses import TIMEOUT_S, check_url_or_secret, checked_names, place_of
 from rainband.extras import missing_extra
 
 # `Address` cannot read these URLs, which may have several hosts.
@@ -23,8 +23,7 @@ class MongoAddress:
     """Where the connector `who` finds its database: at `url`, or at the URL in `secret`. Raises UsageError."""
 
     def __init__(self, who: str, url: str, secret: str) -> None:
-        if bool(url) == bool(secret):
-            raise UsageError(f"{who} needs either url= or secret=", 'Write url="mongodb://HOST:PORT/DATABASE"')
+        check_url_or_secret(who, url, secret, "mongodb://HOST:PORT/DATABASE")
         self.who = who
         self.url = url
         self.secret = secret

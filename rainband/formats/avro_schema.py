@@ -11,6 +11,7 @@ from importlib import import_module
 from typing import Any, NamedTuple
 
 from rainband import UsageError
+from rainband.error_kinds import with_reason
 from rainband.extras import missing_extra
 from rainband.formats.exactness import check_kept, deeply_plain, nearest_single
 
@@ -40,7 +41,8 @@ class AvroSchema:
     def __init__(self, text: str | None, references: Sequence[str] = ()) -> None:
         parse = fastavro().parse_schema
         if text is None:
-            raise UsageError("Avro() has no schema", "Write Avro(schema), or for messages Avro(registry=URL)")
+            fix = "Write Avro(schema), or for messages Avro(registry=URL)"
+            raise with_reason(UsageError("Avro() has no schema", fix), "no_avro_schema")
         self.named: dict[str, Any] = {}
         try:
             for reference in references:

@@ -12,12 +12,14 @@ from itertools import repeat
 from typing import Any
 
 from rainband import EventTime
+from rainband.error_kinds import with_reason
 from rainband.formats.converting import NUMBERS, Converter, converters_of
 from rainband.formats.fields import Decoded, Fields, attempt
 from rainband.formats.kinds import Csv
 from rainband.formats.spelling import Spelling
 
 CELL_MAX = 2**31 - 1  # topology.max.value.bytes is the limit
+NO_HEADER_FIX = "If there is no header, pass format=Csv(header=False)"
 
 
 def cells_of(text: str, delimiter: str, spaced: bool = False) -> list[str]:
@@ -70,7 +72,7 @@ class CsvDecoder:
             if len(places) > 1:
                 return f"the header has the column {field.key!r} {len(places)} times. Rename all but one"
             if not places and (field.default is None or not any(found)):
-                fix = "Correct the name" if any(found) else "If there is no header, pass format=Csv(header=False)"
+                fix = "Correct the name" if any(found) else NO_HEADER_FIX
                 return f"the header has no column {field.key!r}, only {self.names!r:.300}. {fix}"
         return ""
 
@@ -132,7 +134,7 @@ class CsvDecoder:
         if not "".join(cells).strip() and not ('"' in text and self.quotes_empty_text):
             return None
         if self.problem:
-            raise ValueError(self.problem)
+            raise with_reason(ValueError(self.problem), "bad_header", fix=NO_HEADER_FIX)
         if len(cells) != width and not self._fits(cells):
             fix = f". Put values that contain {self.delimiter!r} in quotes" if len(cells) > width else ""
             raise ValueError(f"it has {len(cells)} value(s) for {width} column(s){fix}")

@@ -151,9 +151,11 @@ class Decoder:
         try:
             found = json.loads(record)  # unlike msgspec, it reads the NaN that Python writes
         except ValueError as error:
-            framed = record[:1] == b"\0"
-            fix = ". It seems to use a schema registry: pass a format with registry=URL" if framed else ""
-            raise ValueError(f"it is not JSON: {error}{fix}") from None
+            if record[:1] != b"\0":
+                raise ValueError(f"it is not JSON: {error}") from None
+            fix = "pass a format with registry=URL"
+            framed = ValueError(f"it is not JSON: {error}. It seems to use a schema registry: {fix}")
+            raise with_reason(framed, "no_registry", fix=fix) from None
         if not isinstance(found, dict):
             raise ValueError(f"it is {found!r:.80}, which is not a JSON object")
         if self._decimals:

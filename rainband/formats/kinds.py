@@ -8,6 +8,7 @@ from typing import Any, ClassVar
 
 from rainband import UsageError
 from rainband.connections.addresses import tls_files
+from rainband.error_kinds import with_reason
 
 
 class Format:
@@ -139,4 +140,5 @@ def uses_registry(format: Format | None) -> bool:
 def _check_tls(format: Json | Avro | Protobuf) -> None:
     who = type(format).__name__
     if tls_files(who, format.tls) and not (format.secret or format.registry.startswith("https://")):
-        raise UsageError(f"{who} has tls=, but no encrypted schema registry", 'Write registry="https://HOST:PORT"')
+        error = UsageError(f"{who} has tls=, but no encrypted schema registry", 'Write registry="https://HOST:PORT"')
+        raise with_reason(error, "unencrypted_registry")

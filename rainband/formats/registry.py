@@ -14,6 +14,7 @@ from typing import Any
 from rainband import RainbandError, TopologyContext, UsageError
 from rainband.connections.addresses import HTTP, Address, Server, settings_in
 from rainband.connections.freshness import Freshness
+from rainband.error_kinds import with_reason
 from rainband.extras import missing_extra
 from rainband.formats.kinds import Avro, Json, Protobuf
 
@@ -139,7 +140,7 @@ class Registry:
         if self.format.registry and ":" in text:
             return {"basic.auth.user.info": text}
         fix = "Store https://USER:PASSWORD@HOST in it, or pass registry=URL and store USER:PASSWORD"
-        raise UsageError(f"the secret '{name}' has an unrecognized format", fix)
+        raise with_reason(UsageError(f"the secret '{name}' has an unrecognized format", fix), "bad_registry_secret")
 
 
 def _causes_of(error: BaseException | None) -> Iterator[BaseException]:

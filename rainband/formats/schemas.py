@@ -13,6 +13,7 @@ from itertools import chain
 from typing import IO, Any
 
 from rainband import TopologyContext, UsageError
+from rainband.error_kinds import with_reason
 from rainband.formats.avro_schema import AvroSchema, fastavro
 from rainband.formats.fields import BadRecord
 from rainband.formats.kinds import Avro, Format, Json, Parquet, Protobuf, uses_registry
@@ -177,7 +178,9 @@ def _read_avro(data: bytes, schema: Any) -> Any:
     stream = io.BytesIO(data)
     record = fastavro().schemaless_reader(stream, schema)
     if stream.tell() != len(data):  # Avro reads almost any bytes as something
-        raise ValueError("it was not written with this schema. If the producer uses a registry, pass registry=URL")
+        fix = "pass registry=URL"
+        error = ValueError(f"it was not written with this schema. If the producer uses a registry, {fix}")
+        raise with_reason(error, "no_registry", fix=fix)
     return record
 
 

@@ -64,10 +64,9 @@ class Spelling:
         if not marks:
             raise ValueError(f"{written!r:.80} is not a number")
         if AMBIGUOUS.fullmatch(text) and text[-4] != self.decimal and not self.groups:
-            raise ValueError(
-                f"{written!r} is ambiguous, because {text[-4]!r} may mark decimals or thousands. "
-                'Name the decimal mark with format=Csv(decimal=",") or Csv(decimal=".")'
-            )
+            fix = 'Name the decimal mark with format=Csv(decimal=",") or Csv(decimal=".")'
+            error = ValueError(f"{written!r} is ambiguous, because {text[-4]!r} may mark decimals or thousands. {fix}")
+            raise with_reason(error, "ambiguous_number", fix=fix)
         mark = self.decimal if self.decimal is not None and self.decimal in marks else marks[0]
         return text.replace(OTHER_MARK[mark], "").replace(",", ".")
 

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 from uuid import UUID
 
 from rainband import EventTime, UsageError, Wakeup
-from rainband.connections.addresses import checked_names, place_of
+from rainband.connections.addresses import check_url_or_secret, checked_names, place_of
 from rainband.durations import Seconds, in_seconds
 from rainband.formats.fields import Decoded
 from rainband.sources.contract import Block, Reader, Source, SourceContext
@@ -68,8 +68,7 @@ class SqlSpout(SourceSpout[Model]):
         poll_s: Seconds = 1.0,
     ) -> None:
         poll_s = in_seconds(poll_s)
-        if bool(url) == bool(secret):
-            raise UsageError("SqlSpout needs either url= or secret=", 'Write url="sqlite:////data/shop.db"')
+        check_url_or_secret("SqlSpout", url, secret, "sqlite:////data/shop.db")
         if not (len(query.split()) > 1 if isinstance(query, str) else hasattr(query, "subquery")):
             raise UsageError(f"SqlSpout: query is {query!r:.80}", 'Use a query such as "SELECT * FROM orders"')
         if not (outputs or of or self.outputs):

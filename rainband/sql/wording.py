@@ -18,14 +18,26 @@ FIXES = {
     "unknown_time_unit": "Declare it as BIGINT, and add a column such as moment AS {function}({column})",
     "unknown_time_format": f"{PARSE_TIME} time_format = '%d/%m/%y %H:%M' {IN_WITH}",
     "ambiguous_date": f"{PARSE_TIME} day_first = true or day_first = false {IN_WITH}",
+    "ambiguous_number": f"Name the decimal mark with decimal = ',' or decimal = '.' {IN_WITH}",
+    "bad_header": f"If there is no header, pass header = false {IN_WITH}",
+    "unknown_encoding": f"Specify the encoding of the file, for example with encoding = 'cp1251' {IN_WITH}",
+    "no_files": "Correct the path. Pass follow = true to wait for files, or check = false if only the workers have "
+    f"them {IN_WITH}",
+    "no_files_on_worker": f"Correct the path, or pass follow = true {IN_WITH}",
+    "no_avro_schema": f"Pass schema, or for messages registry = 'URL' {IN_WITH}",
+    "no_registry": f"pass registry = 'URL' {IN_WITH}",
+    "unencrypted_registry": f"Write registry = 'https://HOST:PORT' {IN_WITH}",
+    "bad_registry_secret": f"Store https://USER:PASSWORD@HOST in it, or USER:PASSWORD with registry = 'URL' {IN_WITH}",
+    "no_url": f"Write url = '{{example}}' {IN_WITH}",
+    "no_group": f"Specify it with group = 'NAME' {IN_WITH}",
+    "no_token": f"Write secret = 'NAME' {IN_WITH}",
+    "op_field_in_use": f"Write op_field = 'change' {IN_WITH}",
+    "needs_snapshot": f"To read the current rows, write snapshot = true {IN_WITH}",
+    "invalid_key": f"Correct that row, which may have a zero date, or pass snapshot = false {IN_WITH}",
+    "no_replica_identity": f"Give it a primary key, or else REPLICA IDENTITY FULL and write snapshot = false {IN_WITH}",
 }
 MESSAGES = {"unknown_time_unit": "it is {value!r:.80}, which is too large for seconds since 1970"}
-# Any other advice is kept, and only the Python syntax in it is translated.
-FORMAT_CALL = re.compile(r"(?:format=)?(?:Csv|Json|Avro)\((\w+=[^()]*)\)")
-CLASS_NAME = re.compile(r"^\w+(?:Spout|Sink): ")
-# The first choice skips quoted values from the data, which must stay as they are.
-ARGUMENT = re.compile(r"""(?<!\w)'[^']*'|(?<= )([a-z_]+)=(True|False|URL|"[^"]*")""")
-VALUES = {"True": "true", "False": "false", "URL": "'URL'"}
+CLASS_NAME = re.compile(r"^\w+(?:Spout|Sink): ")  # a label that means nothing in SQL
 INTERNAL_NAME = re.compile(r"(?<![\w./-])__(?:table_)?(\w+)")
 OF_SUBQUERY = re.compile(r"(subquery|correlated|set)\d+")
 
@@ -56,16 +68,9 @@ def in_sql(text: str, error: BaseException) -> str:
                 function = TIME_FUNCTIONS.get(details.get("unit", ""))
                 text = text.replace(details[part], replacements[reason].format(**details, function=function))
         cause = cause.__context__
-    text = CLASS_NAME.sub("", FORMAT_CALL.sub(r"\1", text))
-    reworded = ARGUMENT.sub(_option, text)
-    return text if reworded == text else f"{reworded} {IN_WITH}"
+    return CLASS_NAME.sub("", text)
 
 
 def error_in_sql(error: Exception) -> Exception:
     message = in_sql(str(error), error)
     return error if message == str(error) else ValueError(message)
-
-
-def _option(argument: re.Match[str]) -> str:
-    name, value = argument.groups()
-    return f"{name} = " + VALUES.get(value, value).replace('"', "'") if name else argument[0]

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from rainband import TopologyContext, UsageError
-from rainband.connections.addresses import checked_names
+from rainband.connections.addresses import check_url_or_secret, checked_names
 from rainband.tables.contract import Found, ServerTable
 
 if TYPE_CHECKING:
@@ -32,8 +32,7 @@ class SqlTable(ServerTable):
         of: type[Any] | None = None,
         columns: Sequence[str] = (),
     ) -> None:
-        if bool(url) == bool(secret):
-            raise UsageError("SqlTable needs either url= or secret=", 'Write url="postgresql://user@host/shop"')
+        check_url_or_secret("SqlTable", url, secret, "postgresql://user@host/shop")
         if type(name) is not str or not name or name.lower().startswith("select "):
             raise UsageError(f"SqlTable: name is {name!r:.80}", "Use the name of a table or a view")
         super().__init__(name, of)

@@ -10,6 +10,7 @@ from typing import Any
 from msgspec import UNSET
 
 from rainband import UsageError
+from rainband.error_kinds import with_reason
 from rainband.formats.decoding import Decoder
 from rainband.formats.fields import Decoded, Row, attempt
 from rainband.sources.capture.changes import Cells, Change, Relation
@@ -29,7 +30,8 @@ class RowMaker:
     def check(self, table: str, columns: list[str], generated: list[str]) -> None:
         """Raises UsageError unless the table has the fields."""
         if self.op_field in columns and not self.adds_op:
-            raise UsageError(f"the table {table} has its own column {self.op_field}", 'Write op_field="change"')
+            error = UsageError(f"the table {table} has its own column {self.op_field}", 'Write op_field="change"')
+            raise with_reason(error, "op_field_in_use")
         if not self.as_dict:
             found = chain.from_iterable(self.decoder.fields.places_in(names := [*generated, *columns]))
             if lacking := [names[place] for place in found if place < len(generated)]:

@@ -15,6 +15,7 @@ from typing import Any
 from zlib import crc32
 
 from rainband import UsageError
+from rainband.error_kinds import with_reason
 from rainband.formats import Avro, Csv, Format, Json, Lines, Parquet, Raw
 from rainband.formats.decoding import Decoder
 from rainband.formats.fields import Decoded
@@ -140,7 +141,8 @@ class FileSource(Source):
         if self.may_grow and not matching:
             self.context.task.report_notice(f"no file matches {self.shown}")
         elif self.ends and not matching and not self.tracker.used:
-            raise UsageError(f"no file matches {self.shown} on this worker", "Correct the path, or pass follow=True")
+            error = UsageError(f"no file matches {self.shown} on this worker", "Correct the path, or pass follow=True")
+            raise with_reason(error, "no_files_on_worker")
         self.follow_s = max(REMOTE_FOLLOW_S if self.blocking else FOLLOW_S, len(matching) / LISTED_PER_S)
         with suppress(FileNotFoundError):  # a rotation is under way, so look again next time
             self.tracker.update([entry for entry in matching if self.is_own(entry.path)], self._beside(matching))

@@ -103,7 +103,7 @@ class FileSpout(SourceSpout[Model]):
         if self._may_look and not follow and not self._files().matching():
             where = f" in {self._folder}" if self._folder else ""
             fix = "Correct the path. Pass follow=True to wait for files, or check=False if only the workers have them"
-            raise UsageError(f"FileSpout: no file matches {self._shown}{where}", fix)
+            raise with_reason(UsageError(f"FileSpout: no file matches {self._shown}{where}", fix), "no_files")
         if changes:
             _check_changes(self._paths, format, event_time)
             with_metadata("FileSpout", (), metadata, ["path"])

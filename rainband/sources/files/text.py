@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from zlib import crc32
 
+from rainband.error_kinds import with_reason
 from rainband.formats import Csv, Format, Json, Lines
 from rainband.formats.csv_header import find_header
 from rainband.formats.csv_rows import CsvDecoder, distinct, names_in
@@ -24,7 +25,7 @@ BINARY = (b"PK\3\4", b"\xd0\xcf\x11\xe0", b"\x1f\x8b", b"PAR1\x15", b"%PDF-", b"
 BEFORE_TEXT: re.Pattern[bytes] = re.compile(rb"\xef\xbb\xbf|\0+(?=[^\0])")  # a byte order mark, or a hole
 NOT_WESTERN = re.compile(rb"[\xa1-\xff]{4}|[\x81\x8d\x8f\x90\x9d]")
 CUT = "it is the rest of a line whose beginning was emitted, because the file seemed complete"
-NOT_UTF_8 = 'it is not UTF-8. Specify the encoding of the file, for example with FileSpout(..., encoding="cp1251")'
+ENCODING_FIX = 'Specify the encoding of the file, for example with FileSpout(..., encoding="cp1251")'
 
 
 class Replaced(Exception):
@@ -78,7 +79,8 @@ class Layout:
             if not self.is_utf_8 and self.is_western and not NOT_WESTERN.search(record):
                 return record.decode("cp1252").encode()
             if self.errors == "strict":
-                raise ValueError(NOT_UTF_8) from None
+                error = ValueError(f"it is not UTF-8. {ENCODING_FIX}")
+                raise with_reason(error, "unknown_encoding", fix=ENCODING_FIX) from None
             return record.decode(errors=self.errors).encode()
         return record
 

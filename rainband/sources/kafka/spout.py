@@ -11,6 +11,7 @@ from typing import Any, Self
 from rainband import EventTime, TopologyContext, UsageError
 from rainband.connections.kafka import TOPIC
 from rainband.durations import Seconds, in_seconds
+from rainband.error_kinds import with_reason
 from rainband.formats import Format, Json, Lines, Raw
 from rainband.formats.decoding import Decoder
 from rainband.formats.kinds import uses_registry
@@ -176,7 +177,8 @@ def _checked_start(start: str | float | datetime, has_group: bool) -> str | floa
     if isinstance(start, datetime) and start.tzinfo is None:
         raise UsageError("KafkaSpout: start is a datetime without a time zone", "Write datetime(..., tzinfo=UTC)")
     if start == COMMITTED and not has_group:
-        raise UsageError('KafkaSpout: start is "committed", but there is no group', 'Specify it with group="NAME"')
+        error = UsageError('KafkaSpout: start is "committed", but there is no group', 'Specify it with group="NAME"')
+        raise with_reason(error, "no_group")
     return start.timestamp() if isinstance(start, datetime) else start
 
 

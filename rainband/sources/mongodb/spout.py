@@ -10,6 +10,7 @@ from typing import Any, ClassVar, NamedTuple, Self
 from rainband import EventTime, TopologyContext, UsageError
 from rainband.checkpoints.source_changes import CHANGES_ONLY
 from rainband.connections.mongodb import MongoAddress, collection_names
+from rainband.error_kinds import with_reason
 from rainband.formats.bson_values import python_value, python_values
 from rainband.formats.fields import Decoded
 from rainband.sources.capture.rows import WHOLE, RowMaker
@@ -124,7 +125,8 @@ class MongoSource(MessageSource):
 
     def stop_at_end(self) -> None:
         if not self.snapshot:
-            raise UsageError("a change stream has no end", "With snapshot=True, it reads the existing documents")
+            fix = "With snapshot=True, it reads the existing documents"
+            raise with_reason(UsageError("a change stream has no end", fix), "needs_snapshot")
         self.ends = True
 
     def start(self, context: SourceContext) -> None:

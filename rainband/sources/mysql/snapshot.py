@@ -11,6 +11,7 @@ from uuid import UUID
 
 from rainband import UsageError
 from rainband.connections.mysql import Connection, quoted
+from rainband.error_kinds import with_reason
 from rainband.sources.capture.changes import DELETE, SNAPSHOT, Change, Relation, Transaction
 from rainband.sources.mysql.catalog import Catalog, ColumnType, Table
 from rainband.sources.mysql.values import selected_loader
@@ -86,6 +87,7 @@ def estimate_rows(connection: Connection, table: Table) -> int:
 
 
 def key_of(table: Table, change: Change) -> Key:
+    """Return the key of a row as SQL literals. Raises UsageError if a value is invalid."""
     relation = change.relation
     literals = []
     for name in table.key:
@@ -94,7 +96,8 @@ def key_of(table: Table, change: Change) -> Key:
         value = None if cell is None else relation.loaders[place](cell)
         if (literal := _literal(value, table.columns[name])) is None:
             problem = f"the table {table.name} cannot be copied, because a row has no valid value in its key {name}"
-            raise UsageError(problem, "Correct that row, which may have a zero date, or pass snapshot=False")
+            fix = "Correct that row, which may have a zero date, or pass snapshot=False"
+            raise with_reason(UsageError(problem, fix), "invalid_key")
         literals.append(literal)
     return tuple(literals)
 

@@ -9,6 +9,7 @@ from typing import Any, ClassVar, Self
 from rainband import EventTime, TopologyContext, UsageError
 from rainband.connections.addresses import checked_names
 from rainband.connections.mysql import Connection, MySqlAddress
+from rainband.error_kinds import with_reason
 from rainband.formats.fields import Decoded
 from rainband.sources.capture.changes import Change
 from rainband.sources.capture.rows import WHOLE, values_of
@@ -103,7 +104,8 @@ class MySqlSource(CaptureSource):
 
     def stop_at_end(self) -> None:
         if not self.snapshot:
-            raise UsageError("a binlog has no end", "With snapshot=True, it reads the tables' current rows")
+            fix = "With snapshot=True, it reads the tables' current rows"
+            raise with_reason(UsageError("a binlog has no end", fix), "needs_snapshot")
         self.ends = True
 
     def start(self, context: SourceContext) -> None:

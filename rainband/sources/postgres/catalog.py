@@ -14,6 +14,7 @@ from psycopg.conninfo import conninfo_to_dict
 
 from rainband import UsageError
 from rainband.connections.addresses import LIBPQ_DEFAULTS
+from rainband.error_kinds import with_reason
 from rainband.sources.capture.changes import Cells, Change, Relation
 from rainband.sources.postgres.loaders import JSON_TYPES, loader_of, watching_json
 from rainband.sources.postgres.pgoutput import lsn_number
@@ -116,7 +117,8 @@ class Catalog:
         key = self.key(oid)
         if identity == "n" or (not key and (needs_key or identity != "f")):
             fix = "Give it a primary key, or else REPLICA IDENTITY FULL and write snapshot=False"
-            raise UsageError(f"the table {name} has no key that identifies its rows in changes", fix)
+            error = UsageError(f"the table {name} has no key that identifies its rows in changes", fix)
+            raise with_reason(error, "no_replica_identity")
         for part, is_logged, own, columns in self.rows(PARTS, oid, oid):
             if not is_logged:
                 problem = f"rows of the table {name} are in {part}, which is unlogged or foreign, so it has no changes"

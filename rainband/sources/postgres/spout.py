@@ -11,6 +11,7 @@ from zlib import crc32
 
 from rainband import EventTime, TopologyContext, UsageError
 from rainband.connections.addresses import POSTGRES, Address, checked_names
+from rainband.error_kinds import with_reason
 from rainband.sources.capture.changes import Change
 from rainband.sources.capture.rows import WHOLE, values_of
 from rainband.sources.capture.source import CaptureSource
@@ -125,7 +126,8 @@ class ChangeSource(CaptureSource):
     def stop_at_end(self) -> None:
         if not self.snapshot:
             fix = "With snapshot=True, it reads the tables' current rows"
-            raise UsageError("changes cannot be read without advancing a replication slot", fix)
+            error = UsageError("changes cannot be read without advancing a replication slot", fix)
+            raise with_reason(error, "needs_snapshot")
         self.ends = True
 
     def start(self, context: SourceContext) -> None:

@@ -11,6 +11,7 @@ from typing import Any, ClassVar
 
 from rainband import EventTime, UsageError, Wakeup
 from rainband.connections.addresses import checked_count, tls_files
+from rainband.error_kinds import with_reason
 from rainband.formats import Csv, Format, Json
 from rainband.formats.fields import Decoded
 from rainband.formats.kinds import uses_registry
@@ -50,7 +51,8 @@ class WebhookSpout(MessageSpout[Model]):
     ) -> None:
         who = "WebhookSpout"
         if not secret and not _is_loopback(host):
-            raise UsageError(f"{who}: other machines can reach {host!r}, so it needs a token", 'Write secret="NAME"')
+            error = UsageError(f"{who}: other machines can reach {host!r}, so it needs a token", 'Write secret="NAME"')
+            raise with_reason(error, "no_token")
         if (files := tls_files(who, tls)) and "cert" not in files:
             raise UsageError(f"{who}: tls has no certificate", 'Write tls={"cert": PATH, "key": PATH}')
         source = WebhookSource(

@@ -19,6 +19,40 @@ def test_a_reworded_fix_is_still_replaced():
     assert in_sql(str(error), error) == "it is empty. List its columns in CREATE TABLE"
 
 
+def test_what_only_looks_like_python_in_a_message_is_kept():
+    error = UsageError('the job failed with retry=True and Csv(mode="a")')
+    assert in_sql(str(error), error) == str(error)
+
+
+@pytest.mark.parametrize(
+    ("options", "advice"),
+    [
+        ("connector = 'redis'", "Write url = 'redis://HOST:PORT'"),
+        ("connector = 'webhook', host = '0.0.0.0', port = 1", "Write secret = 'NAME'"),
+        ("connector = 'kafka', servers = '127.0.0.1:1', start = 'committed'", "Specify it with group = 'NAME'"),
+    ],
+)
+def test_a_missing_option_is_named_in_sql(options, advice):
+    with pytest.raises(QueryRefused) as refusal:
+        Query(f"CREATE TABLE a (n INT) WITH ({options}); FROM a")
+    assert refusal.value.fix == f"{advice} (in the WITH of CREATE TABLE)"
+
+
+@pytest.mark.parametrize(
+    ("content", "advice"),
+    [
+        (b"1\n2\n", "pass header = false"),
+        (b'n\n"1,234"\n', "with decimal = ',' or decimal = '.'"),
+        ("n\nПривет\n".encode("cp1251"), "with encoding = 'cp1251'"),
+    ],
+)
+def test_a_bad_row_gets_advice_in_sql(tmp_path, content, advice):
+    (tmp_path / "a.csv").write_bytes(content)
+    options = f"connector = 'file', path = '{tmp_path}/a.csv', check = false"
+    result = run(f"CREATE TABLE a (n DOUBLE) WITH ({options}); FROM a")
+    assert result.dead[0].error.endswith(f"{advice} (in the WITH of CREATE TABLE)")
+
+
 def test_a_time_in_milliseconds_names_the_formula_for_its_column(tmp_path):
     (letter,) = run(table(tmp_path, "a", [{"t": 1_700_000_000_000}]) + "FROM a").dead
     assert letter.error.endswith(
