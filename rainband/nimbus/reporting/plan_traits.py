@@ -25,7 +25,7 @@ def terms_of(plan: Plan) -> Terms:
         name: ComponentTerms(
             below=plan.downstream(name),
             is_sink=component.sink_key is not None,
-            is_step=component.type_name.startswith("rainband.streams."),
+            is_step=is_step(component),
             waits=component.waits,
             combines=any(source.skips_updates for source in component.inputs),
             divides=is_spread(component) and component.executors < tasks_allowed(plan, component),
@@ -38,6 +38,11 @@ def terms_of(plan: Plan) -> Terms:
     times_out = config["topology.enable.message.timeouts"] and not plan.has_state
     timeout_s, interval_s = config["topology.message.timeout.secs"], config["topology.checkpoint.interval.secs"]
     return Terms(components, timeout_s, times_out, plan.has_state, interval_s)
+
+
+def is_step(component: ComponentPlan) -> bool:
+    """Whether it runs steps of a stream. Such a bolt has a title, as in `map(parse)`, instead of `module:Class`."""
+    return bool(component.type_name) and ":" not in component.type_name.partition("(")[0]
 
 
 def is_spread(component: ComponentPlan) -> bool:
