@@ -147,13 +147,12 @@ class KeyedCalls(StatefulCalls):
         processor, task, queues = self.processor, self.task, self.queues
         other_work = task.stats.other_work
         while task.gate.blocked == 0 and (slots := self.free_slots()) > 0:
-            if queues.ready:
+            if processor.retry_queue.next_at() <= task.run_queue.now:
+                processor.run_retries(slots)
+            elif queues.ready:
                 key, work = queues.take_ready()
                 self.start(work, key, None)
-            elif (room := self.room_for_new_work()) > 0:
-                if not processor.run_next(min(slots, room)):
-                    break
-            elif not processor.run_retries(slots):
+            elif (room := self.room_for_new_work()) <= 0 or not processor.run_next(min(slots, room)):
                 break
         self.expire_state()
         return task.stats.other_work - other_work

@@ -392,6 +392,23 @@ def test_a_rate_spaces_the_calls():
     assert WORLD.peak > 2
 
 
+def test_a_retry_does_not_wait_for_the_backlog_of_another_key():
+    class FailsOnce(StatefulBolt):
+        outputs = ("key",)
+        retry_delay_s = 0.1
+        calls = 0
+
+        async def execute(self, tup):
+            self.calls += 1
+            if self.calls == 1:
+                raise TimeoutError
+            await asyncio.sleep(0.05 if self.calls == 2 else 0)  # so that the other rows queue behind this call
+            self.emit(self.key)
+
+    builder = job(FailsOnce(), [("cold", 0)] + [("hot", 0)] * 30, rate=50)
+    assert complete_topology(builder.create_topology(), burst=40).emitted("work").index(("cold",)) < 10
+
+
 @SLOW
 def test_a_service_that_refuses_too_many_calls_slows_the_task_down():
     class Limited(StatefulBolt):
