@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from inspect import iscoroutinefunction
 from itertools import islice
 from typing import Any, Final
 
@@ -160,7 +161,9 @@ class TimerCalls:
             return
         if on_timer is None or self.time.timer_trees is None or letter.time is None:
             raise Refused("it has no timers or windows any more")
-        if self.task.calls is not None and self.task.calls.queues is not None:
+        # A plain `on_timer` is awaited too, if `AsyncRecovery` has wrapped it.
+        is_awaited = state.operator is None and iscoroutinefunction(on_timer)
+        if is_awaited or (self.task.calls is not None and self.task.calls.queues is not None):
             self.set_again(key, name, letter.time)
             return
         self.transaction.emitter.active = True

@@ -357,6 +357,33 @@ def test_a_failed_tick_calls_the_hook(cluster):
     assert (len(server.repairs), server.rows) == (1, ["tick"])
 
 
+class Reminder(StatefulBolt):
+    lateness_s = 0
+    gives_up_on = (ConnectionRefusedError,)
+
+    async def prepare(self, context):
+        pass
+
+    def execute(self, tup):
+        self.set_timer(1)
+
+    def on_timer(self, at, name):
+        server.rows.append(server.connect())
+
+    def after_failure(self, error):
+        pass
+
+
+def test_a_replay_calls_the_plain_timer_of_a_bolt_with_an_async_prepare(cluster):
+    server.is_up = False
+    running = cluster.submit(job(IterableSpout([(0, 0)], outputs=["n", "key"], event_time="n"), Reminder()))
+    assert running.wait_drained(30).dead_letters == 1
+    server.is_up = True
+    assert running.replay_dead_letters().replayed == 1
+    running.wait_drained(30)
+    assert server.rows == [0]
+
+
 class Typo(Plain):
     def prepare(self, context):
         self.connection = None
