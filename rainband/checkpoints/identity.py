@@ -69,3 +69,9 @@ def same_spout(old: Plan, name: str, new: Plan, candidates: Iterable[str]) -> st
 def is_other_key(before: Sequence[str], now: Sequence[str], emitted: Sequence[str]) -> bool:
     """Whether a key has other fields now. One that is no longer among those `emitted` may only have been renamed."""
     return any(was != field and was in emitted for was, field in zip(before, now, strict=False))
+
+
+def names_in_key(bolt: ComponentPlan) -> tuple[str, ...]:
+    """The fields of a bolt's key. For a stream's key function, the names that its code mentions."""
+    named = [tuple(key.field.split(", ")) if key.field else key.mentions for key in bolt.keyed_by]
+    return next(filter(None, named), tuple(bolt.key_fields))

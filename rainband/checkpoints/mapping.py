@@ -20,6 +20,7 @@ from rainband.messaging.positions import is_by_partition
 from rainband.records.checkpoints import (
     EVERYTHING,
     FORMAT,
+    KEY_ORDER,
     LACKS_MERGE,
     PARTIAL_RESULTS,
     STORED_ONCE,
@@ -167,7 +168,8 @@ class StateMapping:
 
     def _problems_of_bolt(self, component: ComponentPlan, mapped: dict[Place, str]) -> Iterator[tuple[str, str]]:
         name, follower = component.id, self.component(component.id)
-        if follower and component.stateful and component.has_records != self.new.components[follower].has_records:
+        has_other_kind = follower and component.has_records != self.new.components[follower].has_records
+        if has_other_kind and component.stateful and KEY_ORDER not in component.layout:
             when = "was" if component.has_records else "is now"
             yield f"'{name}' {when} a window or a join, which has different state", f"Use --drop-state {name}"
         if follower and (component.states or component.waits):

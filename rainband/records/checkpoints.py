@@ -24,6 +24,9 @@ it only once it needs to, and only if the plan allows that."""
 SAVES_EDITS: Final = "saves long lists as edits"
 KEEPS_CANDIDATES: Final = "keeps candidates"
 
+# An entry of the layout of a keyed `map` or `flat_map`, which has no state but needs its input in order.
+KEY_ORDER: Final = "order"
+
 # Entries of a window's layout. With the first, its sliding windows share their tuples or PARTIAL_RESULTS.
 STORED_ONCE: Final = "content that is stored once"
 PARTIAL_RESULTS: Final = "partial results"

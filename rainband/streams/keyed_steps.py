@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from sys import float_info
 from typing import Any
 
-from rainband import InvalidTopology, Operator, State, StatefulBolt, Tuple
+from rainband import InvalidTopology, Operator, Refused, State, StatefulBolt, Tuple
+from rainband.records.checkpoints import KEY_ORDER
 from rainband.streams.bolts import AsyncSteps, Steps
 
 AT_END = float_info.max  # only the end of the input moves a watermark past this time
@@ -32,7 +33,7 @@ class ByKeyOperator(Operator):
 
     def layout(self) -> dict[str, str]:
         """A step without state has to tell the bolts before it to keep their results in order."""
-        return {} if self.bolt._keeps_rows else {"order": "by key"}
+        return {} if self.bolt._keeps_rows else {KEY_ORDER: "by key"}
 
     def receive(self, tup: Tuple) -> Any:
         self.bolt.chain.take(tup)
@@ -44,11 +45,22 @@ class AsyncByKeyOperator(ByKeyOperator):
 
 
 class KeyedSteps(Steps, StatefulBolt, operator=ByKeyOperator):
+    """Calls a function without state, in the order of each key."""
+
     _keeps_rows = False
+    key_function: Callable[[Any], Any] | None = None  # unless it is async, or an earlier step has computed the key
+
+    def _with_key(self, tup: Tuple, key_fields: tuple[str, ...]) -> tuple[Any, ...]:
+        """The values of a replayed tuple that was dead-lettered before the step had this key. Raises Refused."""
+        if self.key_function is None:
+            raise Refused("the rows lack the key that the step has now", "Replay them with the earlier version")
+        key = self.key_function(self.chain.read(tup))
+        parts = dict(zip(key_fields, key if len(key_fields) > 1 else [key], strict=True))
+        return tuple([parts.get(name, value) for name, value in zip(tup.fields, tup.values, strict=True)])
 
 
-class AsyncKeyedSteps(AsyncSteps, StatefulBolt, operator=AsyncByKeyOperator):
-    _keeps_rows = False
+class AsyncKeyedSteps(AsyncSteps, KeyedSteps, operator=AsyncByKeyOperator):
+    pass
 
 
 class DebounceOperator(Operator):

@@ -29,6 +29,7 @@ from rainband.checkpoints.files import (
     WHOLE,
     SavedRows,
 )
+from rainband.checkpoints.identity import names_in_key
 from rainband.checkpoints.losses import Losses, state_mismatch
 from rainband.checkpoints.mapping import Place, StateMapping, how_to_fix, key_width
 from rainband.checkpoints.parts import part_records
@@ -36,7 +37,7 @@ from rainband.checkpoints.positions import decode_position, merged_positions, pi
 from rainband.error_kinds import STATE_MISMATCH, with_reason
 from rainband.errors import Refused, StoreError
 from rainband.groupings.specs import ALL, FIELDS, GLOBAL
-from rainband.records.checkpoints import Checkpoint
+from rainband.records.checkpoints import KEY_ORDER, Checkpoint
 from rainband.records.letters import letters_key
 from rainband.state.disk.stored import group_of
 from rainband.state.groups import groups_by_task
@@ -320,6 +321,7 @@ class Redistribution:
     def _inputs(self, before: str, rows: list[Any], is_sink: bool = False) -> list[Any]:
         """The tuples that waited in the old bolt `before`, as its successor gets them, if it has such an input."""
         found = []
+        is_keyed_map = KEY_ORDER in self.new.components[self.mapping.component(before)].layout
         for number, task, values in rows:
             if (before, number) not in self.new_inputs:
                 self.new_inputs[before, number] = self._new_input(before, number, is_sink)
@@ -333,10 +335,31 @@ class Redistribution:
                     row = refitted(values, self.old.fields_of(number), row, self.new.fields_of(stream))
                 elif number in self.old.partial_streams and stream not in self.new.partial_streams:
                     row = (row[0], Addend(row[1]), *row[2:])
+                elif is_keyed_map:
+                    row = self._with_key(before, number, values, row)
                 found.append((stream, tasks[index % len(tasks)], row))
             elif (self.old.stream_names[number][0], "") not in self.mapping.dropped:
                 self.stranded[before] += 1
         return found
+
+    def _with_key(self, before: str, number: int, values: Sequence[Any], row: tuple[Any, ...]) -> tuple[Any, ...]:
+        """The `row` of a keyed `map` for `values` that waited in `before`. Raises StoreError if they lack its key."""
+        old, new = self.old.components[before], self.new.components[self.mapping.component(before)]
+        is_forwarded = old.inputs[0].is_forwarded
+        keyed = self.old.components[old.inputs[0].component] if is_forwarded else old
+        width = len(new.key_fields)
+        if keyed.key_fields and names_in_key(keyed) == names_in_key(new):
+            if not is_forwarded:
+                return row
+            if values[0] is not None:  # a forwarded key is a single value, also if it has several fields
+                return (*values[0], *row[width:]) if width > 1 else row
+        elif set(new.key_fields) <= set(self.old.fields_of(number)) - ({"key"} if keyed.key_fields else set()):
+            return row
+        key_fix = f"Give it the key of '{keyed.id}' in the running version, or deploy" if keyed.key_fields else "Deploy"
+        raise state_mismatch(
+            f"the rows that are waiting in '{before}' lack the key that it has now",
+            f"{key_fix} once they have finished or are dead letters. To lose them, use --drop-state {before}",
+        )
 
     def _new_input(self, before: str, number: int, is_sink: bool) -> NewInput | None:
         """The input that continues an old one.

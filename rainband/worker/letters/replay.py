@@ -159,6 +159,9 @@ class LetterReplays:
             source.is_replay = True
             time = ((kept.at if letter.time is None else letter.time),) * source.timed
             tups = [make_tuple((*row, *time), source, None) for row in rows_of(local_task, letter, fields)]
+            if hasattr(type(bolt.instance), "_with_key") and not {*subscription.fields} <= {*letter.fields}:
+                rows = [bolt.instance._with_key(tup, subscription.fields) for tup in tups]
+                tups = [make_tuple((*row, *time), source, None) for row in rows]
             if not give_to_bolt_if_late(bolt.runner, tups, out_of_order):
                 bolt.runner.take_back(tups, self.watermarks.hold_back(local_task.task))
         local_task.letters.remove(kept.id)

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from kit.timed_rows import CONFIG, now, timed_cluster, timed_rows, trickle
-from rainband import Bolt, State, StatefulBolt, TopologyBuilder
+from rainband import Bolt, Refused, State, StatefulBolt, TopologyBuilder
 from rainband.patterns import Pattern
 from rainband.streams import StreamBuilder
 from rainband.streams.split_steps import ForwardGrouping
@@ -166,6 +166,74 @@ def test_deploying_the_advised_keyed_map_lets_the_other_keys_continue(cluster):
     cluster.submit(keyed_map, replace=True, wait_s=1)
     cluster.advance(3)
     assert WORLD.seen == {f"shop{key}": list(range(key, 50, 5)) for key in range(1, 5)}
+
+
+def in_region(state, row):
+    return state, {"key": row["key"], "n": row["n"], "region": row["n"] % 2}
+
+
+def collect(seen, event):
+    return [*seen, event["n"]], None
+
+
+def regions(call, key=("key",), max_retries=20):
+    builder = StreamBuilder("shop", CONFIG)
+    rows = builder.source(timed_rows(trickle(10, 1), keys=2)).key_by(*key)
+    call(rows.map_with_state(in_region, max_retries=max_retries, retry_delay_s=30)).map_with_state(collect, start=list)
+    return builder.create_topology()
+
+
+def plain_map(*key):
+    return lambda events: events.map(priced).key_by(*key)
+
+
+def keyed_map(*key):
+    return lambda events: events.key_by(*key).map(priced, max_retries=20, retry_delay_s=30)
+
+
+def deploy_while_a_row_fails(cluster, old, new):
+    WORLD.is_down = lambda event: event["n"] == 3
+    cluster.submit(old)
+    cluster.advance(2)
+    running = cluster.submit(new, replace=True, wait_s=1)
+    WORLD.is_down = lambda event: False
+    cluster.advance(35)
+    return running
+
+
+def collected(running):
+    return {key: state["state"] for key, state in running.scan("collect")}
+
+
+BY_REGION = {(0,): [0, 2, 4, 6, 8], (1,): [1, 3, 5, 7, 9]}
+
+
+@pytest.mark.parametrize("old", [plain_map("region"), lambda events: keyed_map("key")(events).key_by("region")])
+def test_a_keyed_map_does_not_take_over_waiting_rows_that_have_another_key(cluster, old):
+    with pytest.raises(Refused, match="the rows that are waiting in 'priced' lack the key that it has now"):
+        deploy_while_a_row_fails(cluster, regions(old), regions(keyed_map("region")))
+
+
+@pytest.mark.slow
+def test_a_keyed_map_takes_over_waiting_rows_whose_key_has_several_fields(cluster):
+    key = ("n", "key")
+    running = deploy_while_a_row_fails(cluster, regions(plain_map(*key), key), regions(keyed_map(*key), key))
+    assert collected(running) == {(n, f"shop{n % 2}"): [n] for n in range(10)}
+
+
+@pytest.mark.slow
+def test_a_keyed_map_with_waiting_rows_can_become_a_plain_one(cluster):
+    running = deploy_while_a_row_fails(cluster, regions(keyed_map("region")), regions(plain_map("region")))
+    assert collected(running) == BY_REGION
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("key", ["region", lambda event: event["n"] % 2])
+def test_a_keyed_map_computes_the_key_of_an_older_dead_letter(cluster, key):
+    running = deploy_while_a_row_fails(cluster, regions(plain_map(key), max_retries=0), regions(keyed_map(key)))
+    assert running.replay_dead_letters().replayed == 1
+    cluster.advance(1)
+    assert collected(running) == {**BY_REGION, (1,): [1, 5, 7, 9, 3]}
 
 
 def test_a_dead_letter_holds_only_the_input_of_the_function(cluster):
