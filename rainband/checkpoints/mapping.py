@@ -76,6 +76,12 @@ class StateMapping:
         return (component, found) if known is not None and found in known.states else NOWHERE
 
     @cached_property
+    def resized(self) -> set[str]:
+        """The new components that had another number of tasks, or that continue none."""
+        old_sizes = {self.component(name): len(tasks) for name, tasks in self.old.tasks.items()}
+        return {name for name, tasks in self.new.tasks.items() if old_sizes.get(name) != len(tasks)}
+
+    @cached_property
     def new_columns(self) -> NewColumns:
         return NewColumns(self.new, {self.component(name): old for name, old in self.old.components.items()})
 

@@ -53,11 +53,7 @@ class ListTable(Table):
         return view
 
     def assign(self, instance: object, value: Any) -> None:
-        view = self.read(None)
-        if value is not view:
-            items = list(value)
-            view.clear()
-            view.extend(items)
+        self.read(None)._assign(value)
 
     def reset(self, instance: object) -> None:
         self.read(None).clear()
@@ -159,11 +155,7 @@ class MapTable(Table):
         return view
 
     def assign(self, instance: object, value: Any) -> None:
-        view = self.read(None)
-        if value is not view:
-            entries = dict(value)
-            view.clear()
-            view.update(entries)
+        self.read(None)._assign(value)
 
     def reset(self, instance: object) -> None:
         self.read(None).clear()

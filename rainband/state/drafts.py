@@ -123,6 +123,9 @@ class CollectionDrafts(Drafts):
     def forget_shared(self) -> None:
         self.shared_original = None
 
+    def assign(self, draft: Draft, value: Any) -> None:
+        draft.read(self)._assign(value)
+
     def reset(self, draft: Draft) -> None:
         draft.read(self).clear()
 
@@ -142,13 +145,6 @@ class ListDrafts(CollectionDrafts):
     def open(self, original: Any) -> Any:
         table: Any = self
         return ListView(table, original)
-
-    def assign(self, draft: Draft, value: Any) -> None:
-        view = draft.read(self)
-        if value is not view:
-            items = list(value)
-            view.clear()
-            view.extend(items)
 
     def write_back(self, draft: Draft) -> None:
         view: ListView = draft.values[self.name]
@@ -176,13 +172,6 @@ class MapDrafts(CollectionDrafts):
     def open(self, original: Any) -> Any:
         table: Any = self
         return MapView(table, None, original, {})
-
-    def assign(self, draft: Draft, value: Any) -> None:
-        view = draft.read(self)
-        if value is not view:
-            entries = dict(value)
-            view.clear()
-            view.update(entries)
 
     def write_back(self, draft: Draft) -> None:
         view: MapView = draft.values[self.name]

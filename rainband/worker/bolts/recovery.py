@@ -75,7 +75,7 @@ class Recovery:
         return result
 
     def recover(self) -> None:
-        if self.clock() >= self.due_at:
+        if self.pending and self.clock() >= self.due_at:
             with self.running_hooks(), self.outside_of_call():
                 while self.pending:
                     hook, error = self.pending[0]
@@ -85,16 +85,14 @@ class Recovery:
 
     def tick(self) -> Any:
         """Call `tick`, unless the hooks are failing."""
-        if self.pending:
-            with suppress(RetryLater):
-                self.recover()
+        with suppress(RetryLater):
+            self.recover()
         return None if self.outage else self.call(self.bolt.tick)
 
     def on_end(self) -> Any:
         """Call `on_end` even if the hooks are failing, because it is never called again."""
-        if self.pending:
-            with suppress(RetryLater):
-                self.recover()
+        with suppress(RetryLater):
+            self.recover()
         return self.bolt.on_end()
 
     def note_harmless(self, suspects: frozenset[type]) -> None:

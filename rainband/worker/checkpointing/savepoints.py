@@ -312,9 +312,8 @@ class Redistribution:
     def _forwarding_index(self, keyed: str, row: tuple[int, int, tuple[object, ...]]) -> int:
         """The index of the task of `keyed` that now has the key of a row which that bolt has forwarded."""
         _, sender, values = row
-        old_sizes = {self.mapping.component(name): len(tasks) for name, tasks in self.old.tasks.items()}
         # Release 0.6.0 saved no key, so its rows have None, and are in the right place only with their sender.
-        if values[0] is not None or old_sizes.get(keyed) != len(self.new.tasks[keyed]):
+        if values[0] is not None or keyed in self.mapping.resized:
             sender = self.task_of_key(keyed, values[0])
         return sender - self.new.tasks[keyed].start
 
