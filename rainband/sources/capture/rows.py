@@ -28,13 +28,13 @@ class RowMaker:
         self.adds_op = op_field not in decoder.fields.names
 
     def check(self, table: str, columns: list[str], generated: list[str]) -> None:
-        """Raises UsageError unless the table has the fields."""
+        """Check that the table has a column for each field. Raises UsageError."""
         if self.op_field in columns and not self.adds_op:
             error = UsageError(f"the table {table} has its own column {self.op_field}", 'Write op_field="change"')
             raise with_reason(error, "op_field_in_use")
         if not self.as_dict:
-            found = chain.from_iterable(self.decoder.fields.places_in(names := [*generated, *columns]))
-            if lacking := [names[place] for place in found if place < len(generated)]:
+            places = chain.from_iterable(self.decoder.fields.places_in(names := [*generated, *columns]))
+            if lacking := [names[place] for place in places if place < len(generated)]:
                 problem = f"the column {lacking[0]} of {table} is generated, so PostgreSQL sends no values for it"
                 raise UsageError(problem, "Leave it out, and compute it in a bolt or in the copy")
             self.decoder.fields.check_columns(f"the table {table}", [*columns, self.op_field])
@@ -42,8 +42,8 @@ class RowMaker:
     def wanted(self, relation: Relation) -> list[int]:
         """The places of the columns that the fields need."""
         if relation.wanted is None:
-            found = self.decoder.fields.places_in(relation.columns)
-            relation.wanted = list(range(len(relation.columns)) if self.as_dict else chain.from_iterable(found))
+            places = self.decoder.fields.places_in(relation.columns)
+            relation.wanted = list(range(len(relation.columns)) if self.as_dict else chain.from_iterable(places))
         return relation.wanted
 
     def rows(self, changes: Sequence[Change]) -> list[Decoded]:
@@ -73,15 +73,16 @@ class RowMaker:
     def _partial(self, record: dict[str, Any]) -> Row:
         """The model cannot check a row that lacks values, so only those that it has are converted."""
         fields, given = self.decoder.fields, list(record.values())
-        lacking, found = UNSET if UNSET in given else None, {}
+        lacking = UNSET if UNSET in given else None
+        converted = {}
         for each in self.decoder.converters:
             if each.field.key in record:
                 value = record[each.field.key]
             else:
                 places = fields.places_in(list(record))[fields.read.index(each.field)]
                 value = given[places[0]] if places else lacking
-            found[each.field.name] = value if value is None or value is UNSET else each.value(value)
-        return tuple([found.get(name, lacking) for name in fields.names])
+            converted[each.field.name] = value if value is None or value is UNSET else each.value(value)
+        return tuple([converted.get(name, lacking) for name in fields.names])
 
 
 def values_of(relation: Relation, cells: Cells) -> dict[str, Any]:

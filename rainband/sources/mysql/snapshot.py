@@ -49,7 +49,7 @@ class Chunk:
         return first
 
     def current_rows(self) -> list[Change]:
-        """Its rows with the `newer` changes applied."""
+        """Return the rows with the `newer` changes applied."""
         if not self.newer:
             return self.rows
         rows = [row for row in self.rows if key_of(self.table, row) not in self.newer]
