@@ -379,6 +379,7 @@ class MySqlChangesContract:
             ("DROP text, ADD text VARCHAR(20)", {}, 1, "has added the column text"),
             ("MODIFY text BINARY(20)", {}, 1, "has converted the column text"),
             ("MODIFY text TEXT NOT NULL, MODIFY id BIGINT, ADD INDEX (text(3))", {}, 0, ""),
+            ("CHANGE text Text VARCHAR(30) COMMENT 'as (x)', MODIFY id INT(5) DEFAULT 1", {"outputs": ["id"]}, 0, ""),
         ],
     )
     def test_an_alter_that_changes_values_is_reported(self, server, statement, options, gaps, said):
@@ -393,6 +394,30 @@ class MySqlChangesContract:
         with reading(spout_of(server, **options), position) as source:
             catch_up(source)
             assert not source.errors
+
+    @pytest.mark.parametrize(
+        ("before", "value", "later_types"),
+        [
+            ("INT AS (id * 2) STORED", "DEFAULT", ["INT AS (id * 3) STORED"]),
+            ("INT", "NULL", ["INT NOT NULL"]),
+            ("DECIMAL(5,2)", "1.25", ["DECIMAL(5, 0)", "DECIMAL(5, 2)"]),
+            ("VARCHAR(9) CHARSET latin1", "'Ã©'", ["VARBINARY(9)", "VARCHAR(9) CHARSET utf8mb4"]),
+        ],
+    )
+    def test_a_conversion_that_the_final_type_does_not_show_is_a_gap(self, server, before, value, later_types):
+        server.run(f"ALTER TABLE notes ADD v {before}", f"INSERT INTO notes VALUES (1, 'a', {value})")
+        position = position_now(spout := spout_of(server, outputs=["id", "v"]))
+        server.run("SET sql_mode = ''", "TRUNCATE notes", f"INSERT INTO notes VALUES (1, 'a', {value})")
+        server.run("SET sql_mode = ''", *[f"ALTER TABLE notes MODIFY v {kind}" for kind in later_types])
+        with reading(spout, position) as source:
+            catch_up(source)
+            assert "has converted the column v" in reported(source)
+
+    def test_a_renamed_column_whose_field_has_a_default_is_a_gap(self, server):
+        with self.following(server, "ALTER TABLE notes ADD cents INT", outputs=(), of=Priced) as source:
+            server.run("ALTER TABLE notes RENAME COLUMN cents TO price")
+            catch_up(source)
+            assert "has renamed or dropped the column cents" in reported(source)
 
     def test_a_renamed_column_is_an_outage_and_loses_nothing(self, server):
         with self.following(server) as source:

@@ -34,6 +34,7 @@ REFUSED = {
     34: "a transaction has no GTID, because gtid_mode was not ON",
 }
 IGNORABLE_FLAG = 0x80
+STRICT_MODES = 3 << 21
 EVENTS_PER_CALL = 10_000
 CACHED_LAYOUTS_MAX = 10_000
 DAMAGE = (ValueError, LookupError, struct.error, zlib.error, EOFError)
@@ -60,6 +61,8 @@ class Statement(NamedTuple):
     transaction: Transaction
     name: str
     effect: Effect
+    is_strict: bool = False
+    """Whether its sql_mode makes the server reject a value that does not fit, instead of replacing it."""
 
 
 class WantedTables:
@@ -209,11 +212,12 @@ class Parser:
         elif text != b"COMMIT":
             self._note_start(time)
             database = body[database_at : database_at + body[8]].decode()
+            is_strict = bool(int.from_bytes(body[19:27], "little") & STRICT_MODES)  # its second variable is sql_mode
             for effect in dict.fromkeys(effects_of(self._decode(text, Cursor(body[13:database_at])), database)):
                 names = self.wanted.names_of(effect.table)
                 if not names and effect.kind is Kind.WRITTEN and effect.table[0] != "mysql":
                     names = [""]
-                self.items += [Statement(transaction, name, effect) for name in names]
+                self.items += [Statement(transaction, name, effect, is_strict) for name in names]
         if text.startswith(b"CREATE TABLE") and text.endswith(b" START TRANSACTION"):  # the rows of its SELECT follow
             self._awaits_commit = True
         if text in (b"COMMIT", b"ROLLBACK") or not self._awaits_commit:

@@ -19,7 +19,11 @@ NO_SUCH_DATABASE, NO_SUCH_TABLE = 1049, 1146
 KEY_TYPES = {*INTEGER_TYPES, "decimal", "year", "char", "varchar", "binary", "varbinary", "uuid"}
 KEY_TYPES |= {"date", "datetime", "timestamp"}
 CASCADE = re.compile(r"^  CONSTRAINT (.+?) FOREIGN KEY .* ON (?:DELETE|UPDATE) (?:CASCADE|SET NULL)", re.MULTILINE)
-GROWING_TYPES = (INTEGER_TYPES, ("varchar", "text", "mediumtext", "longtext"), ("blob", "mediumblob", "longblob"))
+TEXT_TYPES = ("text", "mediumtext", "longtext")
+BLOB_TYPES = ("tinyblob", "blob", "mediumblob", "longblob")
+GROWING_TYPES = (("char", "varchar", *TEXT_TYPES), ("tinytext", *TEXT_TYPES), BLOB_TYPES)
+SIZED_TYPES = ("varbinary", "decimal", "datetime", "timestamp", "time")
+LABEL = re.compile(r"'(?:[^']|'')*'")
 
 
 class ColumnType(NamedTuple):
@@ -27,6 +31,7 @@ class ColumnType(NamedTuple):
 
     text: str
     collation: str
+    is_nullable: bool = True
 
     @property
     def kind(self) -> str:
@@ -40,16 +45,27 @@ class ColumnType(NamedTuple):
         """Whether an ALTER TABLE from the type `old` certainly leaves all values as they were."""
         if self.charset not in (old.charset, "utf8mb4") or (old.charset == "binary" and self.charset != "binary"):
             return False
-        if self.kind in ("enum", "set"):
-            return self.text.startswith(old.text.removesuffix(")"))
-        if ("unsigned" in self.text) != ("unsigned" in old.text):
+        if self.kind == old.kind and self.kind in ("enum", "set"):
+            labels = iter(LABEL.findall(self.text))
+            return all(label in labels for label in LABEL.findall(old.text))  # in the same order
+        if "unsigned" in self.text and "unsigned" not in old.text:
             return False
-        if self.kind == old.kind and self.kind in ("varchar", "varbinary", "char", "decimal"):
-            old_length, *old_scale = re.findall(r"\d+", old.text)
-            length, *scale = re.findall(r"\d+", self.text)
-            return int(length) >= int(old_length) and scale == old_scale
+        if self.kind in INTEGER_TYPES and old.kind in INTEGER_TYPES:
+            needs_sign = "unsigned" in old.text and "unsigned" not in self.text
+            return INTEGER_TYPES.index(self.kind) >= INTEGER_TYPES.index(old.kind) + needs_sign
         is_grown = any(self.kind in kinds[kinds.index(old.kind) :] for kinds in GROWING_TYPES if old.kind in kinds)
+        if (is_grown and self.kind in ("char", "varchar")) or (self.kind == old.kind and self.kind in SIZED_TYPES):
+            old_length, *old_scale = re.findall(r"\d+", old.text.partition(" ")[0]) or ["0"]
+            length, *scale = re.findall(r"\d+", self.text.partition(" ")[0]) or ["0"]
+            return int(length) >= int(old_length) and scale == old_scale
         return is_grown or self.text == old.text
+
+    def may_convert(self, old: ColumnType, stated_type: str, *, is_strict: bool) -> bool:
+        """Whether an ALTER TABLE may have changed values. A later one may have replaced the type that it has stated."""
+        if old.is_nullable and not self.is_nullable and (not is_strict or self.kind == "timestamp"):
+            return True
+        stated = self._replace(text=stated_type or self.text)
+        return not (stated.keeps_values_of(old) and self.keeps_values_of(stated))
 
 
 class Table(NamedTuple):
@@ -84,7 +100,7 @@ def describe(connection: Connection, name: str) -> Table | None:
         raise UsageError(f"the table {name} is system-versioned, so its log includes its history", "Read another table")
     if not key_parts:
         raise UsageError(f"the table {name} has no primary key", "Add one")
-    columns = {column: ColumnType(text, collation or "binary") for column, text, collation, *_ in listed}
+    columns = {row[0]: ColumnType(row[1], row[2] or "binary", is_nullable=row[3] == "YES") for row in listed}
     for _, _, _, _, column, _, _, prefix_length, *_ in key_parts:
         if prefix_length or columns[column].kind not in KEY_TYPES:
             what = f"a prefix of {column}" if prefix_length else f"the {columns[column].kind.upper()} column {column}"

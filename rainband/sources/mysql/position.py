@@ -18,8 +18,8 @@ class KnownTable(NamedTuple):
     """The last key that was copied: () before the first, and None after the last."""
     key_order: str
     """The order in which `last` is valid."""
-    columns: tuple[tuple[str, str, str], ...]
-    """The name, the type and the collation of each column."""
+    columns: tuple[tuple[str, str, str, bool], ...]
+    """The name and the `ColumnType` of each column."""
 
 
 class Position(NamedTuple):

@@ -16,6 +16,7 @@ from itertools import compress
 from typing import TYPE_CHECKING, Any
 
 from rainband import UsageError, Wakeup
+from rainband.formats.fields import plain_name
 from rainband.sources.capture.changes import DELETE, TRUNCATE, Change, Relation, Transaction
 from rainband.sources.contract import Block, Reader
 from rainband.sources.messages import Trickle
@@ -25,7 +26,7 @@ from rainband.sources.mysql.log import Log
 from rainband.sources.mysql.position import KnownTable, Position, position_of
 from rainband.sources.mysql.servers import log_server
 from rainband.sources.mysql.snapshot import CHUNK_ROWS, Chunk, are_up_to, estimate_rows, key_of, read_chunk
-from rainband.sources.mysql.statements import Effect, Kind
+from rainband.sources.mysql.statements import Kind
 
 if TYPE_CHECKING:
     from rainband.sources.mysql.spout import MySqlSource
@@ -242,12 +243,12 @@ class ChangeReader(Reader):
             self.chunk = None  # it may be from before or after the statement
         old = self.copied[name]
         table = self.catalog.refresh(name)
-        if table is not None:
-            self.copied[name] = old._replace(columns=_known(table, None).columns)
         changes = []
         if kind in (Kind.ALTERED, Kind.MIGRATED):
-            if table is not None and old.last != ():
-                self._report_alterations(table, old, statement.effect)
+            if table is not None:
+                self.copied[name] = old._replace(columns=_known(table, None).columns)
+                if old.last != ():
+                    self._report_alterations(table, old, statement)
         elif kind is Kind.REWRITTEN and not self.source.snapshot:
             self._report_unlogged(f"the table {name} {HAPPENINGS[kind]}")
         else:
@@ -275,21 +276,31 @@ class ChangeReader(Reader):
                 f"{', '.join(self.source.tables)} through a trigger, a view or a function are missed"
             )
 
-    def _report_alterations(self, table: Table, old: KnownTable, effect: Effect) -> None:
+    def _report_alterations(self, table: Table, old: KnownTable, statement: Statement) -> None:
         """ALTER TABLE logs no rows, even if it changes all of them."""
-        old_types = {column: ColumnType(text, collation) for column, text, collation in old.columns}
+        effect = statement.effect
+        old_types = {column[0]: ColumnType(*column[1:]) for column in old.columns}
+        stated_types = {column.lower(): text for column, text in effect.redefined}
         added = [column for column in table.columns if column.lower() in map(str.lower, effect.added)]
         dropped = list(effect.dropped)
+        vanished = [column for column in old_types if plain_name(column) not in map(plain_name, table.columns)]
         notices = []
         if effect.kind is Kind.MIGRATED:
             added = [column for column in table.columns if column not in old_types]
-            dropped = [column for column in old_types if column not in table.columns]
+            dropped = vanished
             notices.append("was swapped by an online migration, and is assumed to have the same rows")
-        kept = [column for column in table.columns if column in old_types]
-        retyped = [column for column in kept if not table.columns[column].keeps_values_of(old_types[column])]
-        if table.name in self.catalog.misfits:  # which is an outage already
-            dropped = []
-        for verb, columns in (("added", added), ("dropped", dropped), ("converted", retyped)):
+        converted = [
+            column
+            for column, new in table.columns.items()
+            if column in old_types
+            and new.may_convert(old_types[column], stated_types.get(column.lower(), ""), is_strict=statement.is_strict)
+        ]
+        altered = {"added": added, "converted": converted}
+        if table.name not in self.catalog.misfits:  # which is an outage already
+            altered["dropped"] = dropped
+            if not self.source.as_dict:  # a field with a default would silently get that
+                altered["renamed or dropped"] = [column for column in vanished if column not in dropped]
+        for verb, columns in altered.items():
             if wanted := self.catalog.wanted_columns(table.name, columns):
                 what = f"ALTER TABLE has {verb} the column {', '.join(wanted)} of {table.name}"
                 self._report_unlogged(f"{what}, for which the binlog has no changes")
@@ -322,7 +333,7 @@ class ChangeReader(Reader):
 
 
 def _known(table: Table, last: tuple[str, ...] | None) -> KnownTable:
-    columns = tuple([(name, column.text, column.collation) for name, column in table.columns.items()])
+    columns = tuple([(name, *column) for name, column in table.columns.items()])
     return KnownTable(table.name, last, table.key_order, columns)
 
 

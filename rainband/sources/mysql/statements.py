@@ -20,6 +20,12 @@ NOT_COLUMNS = {"INDEX", "KEY", "PRIMARY", "UNIQUE", "FULLTEXT", "SPATIAL", "FORE
 NOT_COLUMNS |= {"PARTITION"}
 REWRITES = {(verb, "PARTITION") for verb in ("DROP", "TRUNCATE", "EXCHANGE", "CONVERT", "DISCARD", "IMPORT")}
 REWRITES |= {("CONVERT", "TABLE"), ("DISCARD", "TABLESPACE"), ("IMPORT", "TABLESPACE"), ("SYSTEM", "VERSIONING")}
+# The types that the catalog spells as a statement does.
+PLAIN_TYPE = re.compile(
+    r"((tiny|small|medium|big)?int(\(\d+\))?|decimal\(\d+,\d+\)|float|double)( unsigned)?|(var)?(char|binary)\(\d+\)"
+    r"|(tiny|medium|long)?(text|blob)|date|(datetime|time|timestamp)(\([1-6]\))?"
+)
+GENERATED = "generated"
 
 TableName = tuple[str, str]
 
@@ -45,6 +51,8 @@ class Effect(NamedTuple):
     dropped: tuple[str, ...] = ()
     renamed: tuple[str, ...] = ()
     """The new names of renamed columns."""
+    redefined: tuple[tuple[str, str], ...] = ()
+    """Columns with the type that they are given, if that is a PLAIN_TYPE, or with GENERATED."""
 
 
 class Token(NamedTuple):
@@ -109,12 +117,15 @@ def _renames(pairs: list[tuple[TableName, TableName]]) -> Iterator[Effect]:
 
 
 def _alterations(table: TableName, tokens: list[Token], *, drops_duplicates: bool) -> Iterator[Effect]:
-    if drops_duplicates or not REWRITES.isdisjoint(pairwise([token.word for token in tokens])):
+    phrases = set(pairwise([token.word for token in tokens]))
+    may_omit_values = phrases >= {("REORGANIZE", "PARTITION"), ("VALUES", "IN")}  # which deletes their rows
+    if drops_duplicates or may_omit_values or phrases & REWRITES:
         partners = [after.table for token, after in pairwise(tokens) if token.word == "TABLE"]
         yield from [Effect(name, Kind.REWRITTEN) for name in (table, *partners)]
     added: list[str] = []
     dropped: list[str] = []
     renamed: list[str] = []
+    redefined: list[tuple[str, str]] = []
     if tokens and tokens[0].word in ("WAIT", "NOWAIT"):
         tokens = tokens[2 if tokens[0].word == "WAIT" else 1 :]
     for verb, *rest in _clauses(tokens):
@@ -125,13 +136,27 @@ def _alterations(table: TableName, tokens: list[Token], *, drops_duplicates: boo
             added += [first.name for first, *_ in definitions if first.word not in NOT_COLUMNS]
         elif verb.word == "DROP":
             dropped.append(rest[0].name)
-        elif verb.word == "CHANGE" and rest[0].name != rest[1].name:
-            renamed.append(rest[1].name)
+        elif verb.word in ("CHANGE", "MODIFY"):
+            column, *definition = rest[1:] if verb.word == "CHANGE" else rest
+            if column.name != rest[0].name:
+                renamed.append(column.name)
+            if stated_type := _type_in(definition):
+                redefined.append((column.name, stated_type))
         elif verb.word == "RENAME" and len(rest) > 2:
             renamed.append(rest[2].name)
         elif verb.word == "RENAME":
             yield from _renames([(table, rest[-1].table)])
-    yield Effect(table, Kind.ALTERED, tuple(added), tuple(dropped), tuple(renamed))
+    yield Effect(table, Kind.ALTERED, tuple(added), tuple(dropped), tuple(renamed), tuple(redefined))
+
+
+def _type_in(definition: list[Token]) -> str:
+    words = [token.word.lower() for token in definition]
+    if ("as", "(") in pairwise(words):
+        return GENERATED
+    text = "".join(words[: words.index(")") + 1 if words[1:2] == ["("] else 1])
+    if "unsigned" in words or "zerofill" in words:
+        text += " unsigned"
+    return text if PLAIN_TYPE.fullmatch(text) else ""
 
 
 def _before(tokens: list[Token], word: str) -> list[Token]:

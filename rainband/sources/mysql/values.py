@@ -126,7 +126,7 @@ def _string_loader(column: Column) -> tuple[int, Load]:
         labels = [b"", *column.labels]
         return meta[1], lambda cell: text(labels[from_bytes(cell, "little")])
     if code == SET:
-        bits = [(1 << index, label) for index, label in enumerate(column.labels)]
+        bits = [(1 << index, label) for index, label in enumerate(column.labels) if label]  # as in a SELECT
         return meta[1], lambda cell: [text(label) for bit, label in bits if from_bytes(cell, "little") & bit]
     if code != CHAR:
         raise ValueError(f"a column has the unknown type {code}, which may be a time format from before MySQL 5.6")
