@@ -148,6 +148,9 @@ class Reader:
     def close(self) -> None:
         """Release the reader's resources."""
 
+    def _look_ahead(self, limit: int) -> None:
+        """Called before `read` while bad records are held. The server must then send more without a `commit`."""
+
 
 class Source:
     """The base class for custom sources: partitioned systems that a `SourceSpout` reads. Implement `open`.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
+from importlib import import_module
 from typing import Any, ClassVar, NamedTuple
 
 from rainband import EventTime, UsageError, Wakeup
@@ -76,6 +77,7 @@ class RabbitSource(MessageSource):
     }
     blocking = True
     replays = False
+    allows_get = True  # a stream does not, nor does a quorum queue with a single active consumer
     delivery_guarantee = "each message counts at least once: it is acknowledged when its row is safe"
 
     def __init__(self, address: Address, queue: str, prefetch: int) -> None:
@@ -105,6 +107,8 @@ class RabbitSource(MessageSource):
 
 
 class RabbitReader(QueueReader):
+    source: RabbitSource
+
     def __init__(self, source: RabbitSource, position: int | None) -> None:
         super().__init__(source, position, source.prefetch)
         self.queue = source.queue
@@ -112,8 +116,11 @@ class RabbitReader(QueueReader):
         self.channel = channel = rabbit.channel
         self.ready: int | None = None
         self.is_counting = False
+        self.has_got: bool | None = None  # the answer to the last `basic_get`
         try:
+            channel.add_callback(self._found_empty, [import_module("pika.spec").Basic.GetEmpty], one_shot=False)
             channel._on_deliver = partial(_deliver_all, channel._on_deliver)
+            channel._on_getok = partial(_deliver_all, channel._on_getok)
             channel.add_on_cancel_callback(self._cancelled)
             rabbit.ask(channel.basic_qos, prefetch_count=source.prefetch)
             rabbit.ask(channel.basic_consume, source.queue, self._delivered)
@@ -124,6 +131,21 @@ class RabbitReader(QueueReader):
     def receive(self, limit: int) -> None:
         if len(self.arrived) < limit:
             self.rabbit.poll()
+
+    def _look_ahead(self, limit: int) -> None:
+        """The broker pushes no more than `prefetch` unacknowledged messages, but hands out more on request."""
+        if not self.source.allows_get or len(self.receipts) < self.in_flight:
+            return
+        self.has_got = True
+        try:
+            while self.has_got and len(self.arrived) < min(limit, self.in_flight):
+                self.has_got = None
+                self.channel.basic_get(self.queue, self._got)
+                self.rabbit.wait(lambda: self.has_got is not None)
+        except ConnectionError as error:
+            # Each refusal returns the held messages to the queue, which drops them after its delivery limit.
+            self.source.allows_get = "basic.get" not in str(error)
+            raise
 
     def wakeup(self) -> Wakeup | None:
         self.trickle.sleeps = True
@@ -153,6 +175,13 @@ class RabbitReader(QueueReader):
             problem = f"{self.queue} seems to be a stream, so what came before this connection is skipped"
             self.source.context.report_gap(f"{problem}. Use a classic or quorum queue")
         self.arrived.append((body, method.delivery_tag, Delivery(method, properties)))
+
+    def _got(self, *delivery: Any) -> None:
+        self.has_got = True
+        self._delivered(*delivery)
+
+    def _found_empty(self, _: Any) -> None:
+        self.has_got = False
 
     def _counted(self, frame: Any) -> None:
         is_first = self.source.context.task.task_index == 0  # the lags of all tasks are added

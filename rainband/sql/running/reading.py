@@ -119,6 +119,10 @@ class TableReader(Reader):
             # The next call decodes the rows, after the other partitions have read theirs.
             self.due_at = context.now()
 
+    def _look_ahead(self, limit: int) -> None:
+        if isinstance(self.inner, Reader):
+            self.inner._look_ahead(limit)
+
     def _park_until_news(self, on_news: Callable[[str], None]) -> bool:
         park = getattr(self.inner, "_park_until_news", None)
         return park is not None and not self.blocks and bool(park(on_news))

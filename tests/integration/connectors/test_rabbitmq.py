@@ -14,6 +14,7 @@ from servers.daemon import program
 from kit.connectors import check_failing, check_query, one_more, piped, reading, serving, survive, until
 from kit.logins import SECRET, Login, Relay, SinkProbe, SpoutProbe, check_login
 from kit.notes import Note, notes
+from kit.queries import topology_of
 from kit.reading import keeping, kept
 from kit.sinks import FAULTS_S, prepared, tuples, writing
 from rainband import Batch, FailTuple, LocalCluster
@@ -112,6 +113,50 @@ def test_a_full_prefetch_hurries_checkpoints_and_a_deploy_doubles_nothing(server
         queue.send(last := notes(101, 102))
         until(lambda: kept(running)[-1:] == last)
         assert kept(running) == notes(0, 102)
+
+
+def garbage_between_notes(server, arguments):
+    """A queue with a good row, 130 bad ones, and another good one, and a spout whose `prefetch` covers few of them."""
+    queue = Queue(server, "in", arguments)
+    queue.send([*notes(0, 1), *[("x", "bad")] * 130, *notes(1, 2)])
+    spout = RabbitSpout("in", url=server.url, of=Note, prefetch=10)
+    return queue, keeping(spout, config={"topology.source.bad.records.max": 20})
+
+
+@pytest.mark.parametrize("kind", ["classic", "quorum"])
+def test_the_look_ahead_reaches_beyond_the_prefetch(server, kind):
+    queue, topology = garbage_between_notes(server, {"x-queue-type": kind})
+    with LocalCluster(raise_errors=False) as cluster:
+        running = cluster.submit(topology)
+        until(lambda: kept(running) == notes(0, 2), running.errors)
+        queue.send([("x", "bad")] * 50)
+        running.wait_until(lambda now: "holding its position" in str(now.health), 60)
+        queue.send(notes(2, 3))
+        until(lambda: kept(running) == notes(0, 3), running.errors)
+        running.wait_until(lambda now: now.dead_letters == 180, 60)
+
+
+def test_a_query_looks_beyond_the_prefetch(server):
+    garbage_between_notes(server, {})
+    options = f"connector = 'rabbitmq', url = '{server.url}', queue = 'in', prefetch = 40, batch_s = 0.05"
+    written = Queue(server, "out")
+    text = f"""
+        CREATE TABLE given (id BIGINT, text TEXT) WITH ({options});
+        CREATE TABLE out WITH (connector = 'rabbitmq', url = '{server.url}');
+        INSERT INTO out SELECT * FROM given
+    """
+    with LocalCluster(raise_errors=False) as cluster:
+        running = cluster.submit(topology_of(text), config={"topology.source.bad.records.max": 20})
+        until(lambda: written.rows() == notes(0, 2), running.errors)
+
+
+def test_a_queue_that_refuses_the_look_ahead_is_asked_only_once(server):
+    Queue(server, "in", {"x-queue-type": "quorum", "x-single-active-consumer": True}).send(notes(0, 3))
+    with reading(RabbitSpout("in", url=server.url, of=Note, prefetch=2)) as queue:
+        queue.take(2)
+        with pytest.raises(ConnectionError, match=r"basic\.get"):
+            queue.reader._look_ahead(10)
+        queue.reader._look_ahead(10)
 
 
 def test_a_message_above_the_default_limit_of_the_client(server, monkeypatch):
