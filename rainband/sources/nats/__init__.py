@@ -10,6 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from itertools import combinations
+from math import inf
 from typing import Any, ClassVar
 
 from rainband import EventTime, UsageError
@@ -71,6 +72,7 @@ class NatsSource(MessageSource):
     subjects: list[str]
     begin: str | datetime
     was_missing: bool = False  # then all messages of the stream are new
+    noticed_at: float = -inf  # when it last reported messages that were replaced or purged
     stops: dict[str, int] = field(default_factory=dict)  # in a bounded run, the last sequence for each subject
 
     METADATA: ClassVar[Metadata] = {

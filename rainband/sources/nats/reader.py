@@ -30,6 +30,8 @@ PULL_MESSAGES = 2000
 PULL_BYTES = 8 << 20
 PULL_S = 5
 CHECK_S = 1.0
+NOTICE_S = 600.0
+REPLACED_OR_PURGED = "messages were removed unread: newer ones replaced them, or the stream was purged"
 CONSUMER = {"ack_policy": "none", "inactive_threshold": 60 * SECOND_NS, "mem_storage": True, "num_replicas": 1}
 
 
@@ -273,11 +275,12 @@ class NatsReader(Reader):
         """Report sequences that were not delivered. `first` is the oldest sequence that the stream still has.
 
         Those of other subjects are no loss, nor are those that a newer message has replaced. But what the stream has
-        dropped from its start is unknown, so it counts.
+        dropped from its start is unknown, so it counts. If replacing is its only limit, and may explain that, it is
+        only a notice: the server keeps no record of a purge.
         """
         replaces = self.config.get("max_msgs_per_subject", 0) > 0 or self.config.get("allow_rollup_hdrs")
         expires = any(self.config.get(limit, 0) > 0 for limit in ("max_age", "max_msgs", "max_bytes", "allow_msg_ttl"))
-        if not holes or (replaces and not expires):
+        if not holes:
             return
         is_upper_bound = replaces or self._has_filter
         if is_upper_bound:
@@ -287,7 +290,16 @@ class NatsReader(Reader):
             count = f"up to {missed:,}" if is_upper_bound else f"{missed:,}"
             name = f"{self.stream} ({self.subject})" if self._has_filter else self.stream
             problem = f"{name}: {count} messages expired or were deleted unread, from sequence {holes[0].start} on"
-            self.source.context.report_gap(problem, missed)
+            if not replaces or expires or self._has_no_replacements():
+                self.source.context.report_gap(problem, missed)
+            elif (now := self.source.context.now()) >= self.source.noticed_at + NOTICE_S:
+                self.source.noticed_at = now
+                self.source.context.task.report_notice(f"{name}: {count} {REPLACED_OR_PURGED}")
+
+    def _has_no_replacements(self) -> bool:
+        """Whether the stream has too few messages for any subject to have reached its limit."""
+        needed = 1 if self.config.get("allow_rollup_hdrs") else self.config["max_msgs_per_subject"]
+        return bool(self._stream_info()["state"]["messages"] < needed)
 
 
 def _nanoseconds(text: str) -> int:

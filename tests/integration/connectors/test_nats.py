@@ -168,6 +168,18 @@ def test_messages_that_expire_by_age_are_reported_despite_a_limit_per_subject(se
     assert (ids, ["up to 3 messages" in report for report in reports]) == ([], [True])
 
 
+@pytest.mark.parametrize(("later", "report"), [(0, "deleted unread"), (4, "deleted unread"), (5, "purged")])
+def test_a_purge_is_reported_if_the_only_limit_is_per_subject(server, later, report):
+    stream = Stream(server, max_msgs_per_subject=5)
+    position = read_to_end(stream.spout())[2]
+    stream.send(notes(0, 3))
+    stream.request("STREAM.PURGE")
+    stream.send(notes(0, later))
+    ids, reports, _ = read_to_end(stream.spout(), position)
+    assert ids == list(range(later))
+    assert ["up to 3 messages" in text and report in text for text in reports] == [True]
+
+
 def test_other_subjects_and_replaced_messages_are_no_gap(server):
     stream = Stream(server, max_msgs=10)
     stream.send(notes(0, 1), "rare")
