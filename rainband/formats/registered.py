@@ -9,17 +9,21 @@ import io
 import json
 from base64 import b64decode
 from collections.abc import Callable, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import suppress
 from functools import cache, partial
 from importlib import import_module
 from typing import Any
 
-from rainband import TopologyContext
+from rainband import RetryLater, TopologyContext
 from rainband.formats.avro_schema import fastavro
 from rainband.formats.kinds import Avro, Json, Protobuf
 from rainband.formats.protobuf_values import of_protobuf
 from rainband.formats.registry import Codec, Registry
 from rainband.formats.schemas import FRAME, _read_avro, _references
+
+FETCH_WAIT_S = 0.02
+FETCH_PAUSE_S = 0.2
 
 
 def is_framed(data: object) -> bool:
@@ -61,6 +65,42 @@ def registered_parser(
         return lambda data: parser_of(int.from_bytes(data[1:FRAME]))(data[FRAME:])
 
     return Registry(format, context).codec(make)
+
+
+class ParserOnLoop:
+    """Wraps a `registered_parser` for a bolt on the worker's loop, which must not wait for the registry.
+
+    A thread fetches each new schema. Calls raise RetryLater meanwhile, and while the registry is unavailable.
+    """
+
+    def __init__(self, parse: Codec) -> None:
+        self.parse = parse
+        self.fetched: set[bytes] = set()  # the frames whose schemas are cached
+        self.fetch: Future[None] | None = None
+
+    def __call__(self, data: bytes) -> Any:
+        try:
+            while self.fetch is not None or data[:FRAME] not in self.fetched:
+                self._await_fetch(data)
+            return self.parse(data)
+        except ConnectionError as error:  # other rows succeed meanwhile, so it would count as the fault of this one
+            self.fetched.clear()  # the next request builds a new client
+            raise RetryLater(message=str(error)) from None
+
+    def _await_fetch(self, data: bytes) -> None:
+        if self.fetch is None:
+            pool = ThreadPoolExecutor(1, "rainband-registry")
+            self.fetch = pool.submit(self._fetch_schema, data)
+            pool.shutdown(wait=False)
+        if not wait([self.fetch], FETCH_WAIT_S).done:
+            raise RetryLater.planned(FETCH_PAUSE_S)
+        fetch, self.fetch = self.fetch, None
+        fetch.result()
+
+    def _fetch_schema(self, data: bytes) -> None:
+        with suppress(ValueError):  # the call for these bytes raises it again
+            self.parse(data)
+        self.fetched.add(data[:FRAME])
 
 
 def _protobuf_parser(client: Any, schema: Any) -> Codec:

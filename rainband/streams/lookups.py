@@ -13,8 +13,8 @@ from dataclasses import replace
 from typing import Any
 from uuid import UUID
 
-from rainband import InvalidTopology, RetryLater, Spout, StatefulBolt, TopologyContext, Tuple
-from rainband.formats.registered import is_framed, registered_parser
+from rainband import InvalidTopology, Spout, StatefulBolt, TopologyContext, Tuple
+from rainband.formats.registered import ParserOnLoop, is_framed, registered_parser
 from rainband.sources import Deletions, SourceSpout
 from rainband.sources.deletions import TRUNCATE, Tombstone
 from rainband.streams.assembly import Assembled
@@ -145,7 +145,7 @@ class TableSteps(PlainSteps):
         first = without_filters(self.program.first)
         self.finding = Chain(replace(self.program, first=first), lambda row, **_: self.found.append(row[0]))
         self.key_field = key_field_of(first)
-        self.parse_key = self.deletions.format and registered_parser(self.deletions.format, context)
+        self.parse_key = self.deletions.format and ParserOnLoop(registered_parser(self.deletions.format, context))
 
     def execute(self, tup: Tuple) -> None:
         kind = self.deletions.kind_of(tup.__getitem__)
@@ -195,8 +195,6 @@ class TableSteps(PlainSteps):
         """The keys that a key in a registry's format stands for. If there are none, the tombstone is a dead letter."""
         try:
             parsed = self.parse_key(message_key)
-        except ConnectionError as error:  # other rows succeed meanwhile, so it would count as the fault of this one
-            raise RetryLater(message=str(error)) from None
         except ValueError as error:
             reason = f"the key of this tombstone cannot be decoded, so the old row may stay: {error}"
             self.context.dead_letter(tup.values, reason, fields=tup.fields, component=tup.component)

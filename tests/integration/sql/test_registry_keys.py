@@ -2,6 +2,7 @@
 
 import io
 import json
+import threading
 from collections import Counter
 from datetime import date, datetime
 from decimal import Decimal
@@ -18,9 +19,9 @@ from google.protobuf import descriptor_pb2, descriptor_pool, message_factory, ti
 from kit.connectors import QUICK, WAIT_S
 from kit.queries import WRITTEN, outcome, topology_of
 from kit.registry import Registry
-from rainband import LocalCluster, complete_topology
+from rainband import LocalCluster, RetryLater, complete_topology
 from rainband.formats import Avro
-from rainband.formats.registered import registered_parser
+from rainband.formats.registered import ParserOnLoop, registered_parser
 from rainband.sources import KafkaSpout
 from rainband.sources.deletions import Tombstone
 from rainband.streams import StreamBuilder
@@ -145,6 +146,18 @@ def test_a_tombstone_waits_for_the_registry_and_keeps_its_place(registry):
     rows = [(1, 0), (2, 0), gone(key), gone(other), (1, 5), *[(number, 0) for number in range(3, 50)]]
     kept, dead_letters = lookups(registry, rows, ["id"])
     assert (set(kept), dead_letters, failures) == ({1, *range(3, 50)}, 0, [])
+
+
+def test_a_registry_that_hangs_does_not_block_the_caller(registry):
+    key, answer, may_answer = avro(registry, "long", 1), registry.answer, threading.Event()
+    registry.answer = lambda *request: may_answer.wait(60) and answer(*request)
+    parse = ParserOnLoop(registered_parser(Avro(registry=registry.url), None))
+    with pytest.raises(RetryLater) as raised:
+        parse(key)
+    may_answer.set()
+    assert raised.value.is_planned  # and not the request's timeout
+    parse.fetch.result()
+    assert parse(key) == 1
 
 
 def test_a_protobuf_key_is_parsed_with_its_registered_file(registry):
