@@ -41,7 +41,7 @@ class AnswerEncoder:
     def add(self, key: tuple[Any, ...], state: dict[str, Any]) -> Iterator[None]:
         """Add one key, and yield between the pieces of the work. Raises TooLarge, and then leaves the key out."""
         large = [name for name, value in state.items() if type(value) in (list, dict) and len(value) > PIECE_ITEMS]
-        encoded_key, encoded_state = self._encode((key, state | dict.fromkeys(large)))
+        encoded_key, encoded_state = self._encode((key, state | dict.fromkeys(large) if large else state))
         if large:
             values = dict(zip(state, self._split_dict(encoded_state)[1::2], strict=True))
             for name in large:

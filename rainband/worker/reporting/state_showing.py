@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Collection, Mapping
-from contextlib import suppress
 from typing import Any
 
 import msgspec
@@ -44,9 +43,10 @@ class StateShower:
             pairs = [(self._masked_key(key), self.mask.value(state)) for key, state in pairs]
         if self.as_json:
             return msgspec.json.encode(as_json(pairs))
-        with suppress(ValueRefused):
-            return encode_rows(list(pairs))
-        return encode_rows([(tuple(map(_sendable, key)), _sendable_state(state)) for key, state in pairs])
+        try:  # a scan calls this for each key, and `suppress` is slow
+            return encode_rows(pairs)
+        except ValueRefused:
+            return encode_rows([(tuple(map(_sendable, key)), _sendable_state(state)) for key, state in pairs])
 
     def _masked_key(self, key: tuple[Any, ...]) -> tuple[Any, ...]:
         return tuple([MASKED if at in self.hidden_parts else self.mask.value(part) for at, part in enumerate(key)])
