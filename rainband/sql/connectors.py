@@ -24,7 +24,7 @@ FORMATS: dict[str, Any] = {
 FORMAT_OPTIONS = {"secret": "registry_secret", "tls": "registry_tls"}  # the plain names belong to the connector
 OWN_OPTIONS = {"batch_s": 1.0, "batch_rows": 200_000, "idle_s": 30.0, "parallelism": 1}
 READING_OPTIONS = ("delete_if", "ttl_s")  # which some sinks have too, with their own meaning
-OTHER_OPTIONS = ("op_field", "state_name", "cache_s", "cache_rows", "delivery")
+OTHER_OPTIONS = ("op_field", "state_name", "source_columns", "cache_s", "cache_rows", "delivery")
 DELIVERIES = ("exactly-once", "at-least-once")
 VAGUE_TYPES = ("TIMESTAMP_S", "TIMESTAMP_MS", "TIMESTAMP_NS", "UBIGINT")
 FROM_COLUMNS = ("of", "outputs", "event_time")
@@ -109,7 +109,7 @@ def sink_of(table: Table, columns: Columns, *, is_endless: bool = False) -> Sink
         raise UsageError(f"the connector '{table.connector}' cannot be written", "Use this table after FROM")
     if is_debezium(table):
         raise UsageError(f"{table.name} cannot be written in Debezium's format", "Write format = 'json'")
-    for name in READING_OPTIONS:
+    for name in (*READING_OPTIONS, "source_columns"):
         if name in table.options and name not in arguments_of(kind):
             raise UsageError(f"'{table.connector}' has no option {name} for writing", "Leave it out")
     given = {connector.named: table.name, **table.options}

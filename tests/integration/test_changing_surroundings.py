@@ -231,19 +231,21 @@ def test_one_job_goes_through_all_changes_without_a_restart(kafka, database, tmp
         running.kill(wait_s=0)
 
 
-def python_mirror(database, table, key, column):
+def python_mirror(database, table, key, column, **options):
     builder = TopologyBuilder(table, config=QUICK)
     builder.set_spout("users", PostgresChanges(table, url=database.url, outputs=[key, column]))
-    sink = SqlSink(f"{table}_mirror", url=database.url, key=[key], delete_if={"op": "delete"})
+    sink = SqlSink(f"{table}_mirror", url=database.url, key=[key], delete_if={"op": "delete"}, **options)
     builder.set_bolt("mirror", sink).global_grouping("users")
     return builder.create_topology()
 
 
 def sql_mirror(database, table, key, column):
+    """Its column is always called `name`, and is read from `column`."""
+    source_columns = "" if column == "name" else f", source_columns = {{'name': '{column}'}}"
     script = f"""
-        CREATE TABLE users ({key} INT PRIMARY KEY, {column} TEXT)
-        WITH (connector = 'postgres-changes', url = '{database.url}', table = '{table}');
-        CREATE TABLE mirror ({key} INT PRIMARY KEY, {column} TEXT)
+        CREATE TABLE users ({key} INT PRIMARY KEY, name TEXT)
+        WITH (connector = 'postgres-changes', url = '{database.url}', table = '{table}'{source_columns});
+        CREATE TABLE mirror ({key} INT PRIMARY KEY, name TEXT)
         WITH (connector = 'sql', url = '{database.url}', table = '{table}_mirror', owns_table = true);
         INSERT INTO mirror SELECT * FROM users
     """
@@ -283,14 +285,31 @@ def test_a_renamed_column_is_an_outage_and_a_deploy_loses_nothing(database, make
         until(lambda: "has no column 'name'" in str(running.statistics().health), running.errors)
         until(lambda: len(mirrored(database, table)) == 21, running.errors)
         assert running.statistics().dead_letters == 0
-        rename(database, f"{table}_mirror", "name", "full_name")
-        dropped = ["*"] if make is sql_mirror else []  # the state of a query fits only the same columns
-        running = cluster.submit(make(database, table, "id", "full_name"), replace=True, drop_state=dropped)
+        if make is python_mirror:
+            rename(database, f"{table}_mirror", "name", "full_name")
+        running = cluster.submit(make(database, table, "id", "full_name"), replace=True)
         wanted = execute(database, f"SELECT * FROM {table} ORDER BY 1")
         until(lambda: mirrored(database, table) == wanted, running.errors)
         assert running.statistics().dead_letters == 0
         if make is python_mirror:
             assert "lack the new field full_name" in str(running.errors())
+        running.kill(wait_s=0)
+
+
+def test_a_new_snapshot_warns_of_deleted_rows_unless_the_mirror_starts_over(database):
+    create_users(database, "again")
+    topology = python_mirror(database, "again", "id", "name", owns_table=True)
+    with LocalCluster() as cluster:
+        running = cluster.submit(topology)
+        until(lambda: mirrored(database, "again"), running.errors)
+        running.deactivate()
+        execute(database, "UPDATE again SET id = 1")
+        assert "new snapshot" not in str(running.errors())
+        running = cluster.submit(topology, replace=True, drop_state=["users"])
+        running.activate()
+        until(lambda: "may stay in a mirror" in str(running.errors()), running.errors)
+        running = cluster.submit(topology, replace=True, drop_state=["*"])
+        until(lambda: mirrored(database, "again") == [(1, "a")], running.errors)
         running.kill(wait_s=0)
 
 

@@ -6,13 +6,19 @@ from collections.abc import Iterable, Mapping, Sequence
 from copy import copy
 from typing import Any, Self
 
-from rainband import UsageError
+from rainband import TopologyContext, UsageError
 from rainband.checkpoints.source_changes import CHANGES_ONLY
 from rainband.formats.fields import Decoded, plain_name
 from rainband.sources.capture.changes import DELETE, TRUNCATE, Change
 from rainband.sources.capture.rows import RowMaker, values_of
 from rainband.sources.contract import Block, SourceContext
 from rainband.sources.messages import MessageSource
+
+NEW_SNAPSHOT = (
+    "the spout starts with a new snapshot. If it has run before, rows that are deleted between its last run and the "
+    "end of this snapshot may stay in a mirror. For an exact one, give its sink owns_table=True, and deploy with "
+    "--drop-state '*'"
+)
 
 
 class CaptureSource(MessageSource):
@@ -69,6 +75,11 @@ class CaptureSource(MessageSource):
         except UsageError as error:
             return str(error)
         return ""
+
+    def report_new_snapshot(self, task: TopologyContext) -> None:
+        """Call this when a reader starts without a position. At a topology's first start, the sinks report old rows."""
+        if self.snapshot and task.plan.has_state and not task.is_first_start:
+            task.report_notice(NEW_SNAPSHOT)
 
     def origin(self, change: Change) -> str:
         """Where a change comes from, for its dead letter."""

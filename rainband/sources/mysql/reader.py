@@ -34,10 +34,6 @@ if TYPE_CHECKING:
 FIRST_CHUNK_ROWS = 500  # until the size of the rows is known
 LOG_BYTES_PER_ROW = 200  # a guess, for the lag
 CHECK_S = 5.0
-NEW_SNAPSHOT = (
-    "the spout starts with a new snapshot. If it has run before, rows that are deleted between its last run and the "
-    "end of this snapshot may stay in a mirror. For an exact one, submit a new topology whose sink has owns_table=True"
-)
 HAPPENINGS = {
     Kind.DROPPED: "was dropped or renamed",
     Kind.REPLACED: "was replaced by another table",
@@ -84,9 +80,8 @@ class ChangeReader(Reader):
         self.log.follow(self.connections.enter_context(closing(self.source.connect())), self.catalog)
         self._report_health()
         self._note_position()
-        task = self.context.task
-        if position is None and self.source.snapshot and task.plan.has_state and not task.is_first_start:
-            task.report_notice(NEW_SNAPSHOT)
+        if position is None:
+            self.source.report_new_snapshot(self.context.task)
 
     def read(self, limit: int) -> Block | tuple[()]:
         if self.trickle.skips_read():

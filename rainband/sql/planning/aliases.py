@@ -11,8 +11,10 @@ from dataclasses import replace
 
 from sqlglot import exp
 
+from rainband import UsageError
+from rainband.sql.connectors import reads_log
 from rainband.sql.plan import EXPIRES, Branch, Revising, Stage, Table
-from rainband.sql.syntax import Node
+from rainband.sql.syntax import Node, spelling
 
 ESCAPED = "_·_"  # in place of the underscores
 
@@ -54,6 +56,27 @@ def with_source_names(table: Table) -> Table:
         columns = {field: name for name, field in pairs}
         table.options["delete_if"] = {columns.get(field, field): value for field, value in marks.items()}
     return replace(table, renamed=table.renamed + pairs) if pairs else table
+
+
+def apply_source_columns(table: Table) -> None:
+    """Let the columns in the option `source_columns` be read under other names. Raises UsageError.
+
+    The query keeps its names, and thus its state, after a column has been renamed in the database.
+    """
+    given = table.options.get("source_columns", {})
+    if given and not reads_log(table):
+        raise UsageError(f"'{table.connector}' has no option source_columns", "Use AS in the query")
+    if not isinstance(given, dict) or not all(isinstance(field, str) and field for field in given.values()):
+        raise UsageError(f"source_columns is {given!r:.80}", "Write {'column': 'its name in the database'}")
+    fields = dict(table.renamed)
+    for name, field in given.items():
+        if not (column := spelling(name, table.stored)) or column in table.options.get("metadata", ()):
+            problem = f"source_columns has '{name}', which is not a column that {table.name} reads"
+            raise UsageError(problem, "Keep the old name in CREATE TABLE, and write {'old name': 'new name'}")
+        fields[column] = field
+    if len({fields.get(name, name) for name in table.columns}) < len(table.columns):
+        raise UsageError(f"source_columns makes two columns of {table.name} read the same one", "Remove one of them")
+    table.renamed = tuple(fields.items())
 
 
 def names_in_plan(branches: Iterable[Branch]) -> set[str]:

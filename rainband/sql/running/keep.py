@@ -44,7 +44,8 @@ from rainband.sql.running.tables import BUCKETS_MAX, Arrow, combined, filtered, 
 
 START_OVER = (
     "Change it back, or submit it as a new topology, with owns_table = true, so that it reads its tables from the "
-    "start. With --drop-state, its results would lack the rows that were already read"
+    "start. With --drop-state, its results would lack the rows that were already read. If a column was only renamed "
+    "in PostgreSQL or MySQL, keep its old name, and add source_columns = {'old': 'new'} to its table's WITH"
 )
 ALL_ROWS = -1  # as the side of a piece: the table was truncated
 REWRITE = -2  # as the side of a piece without rows: emit the whole result of this bucket again
