@@ -42,6 +42,7 @@ class Reading:
     def __init__(self, spout, position, secrets, topology):
         plan, spout, self.errors = (topology or keeping(spout)).plan, deepcopy(spout), []
         context = TopologyContext(plan, plan.tasks["rows"].start, report_error=self.errors.append, secrets=secrets)
+        context.is_first_start = position is None
         self.source = source = spout.make_source()
         source.start(spout.source_context(context))
         self.reader = source.open(source.partitions()[0], position)
