@@ -53,6 +53,9 @@ class NatsConnection:
         self.errors = nats.errors
         self.last_error: Exception | None = None
         self.client = nats.NATS()
+        # A subject may have any bytes, but the client stops reading at one that is not UTF-8.
+        build = self.client._build_message
+        self.client._build_message = lambda sid, name, *rest: build(sid, name.decode(errors="replace").encode(), *rest)
         self.loop = asyncio.new_event_loop()
         self.thread = threading.Thread(target=self.loop.run_forever, name="nats", daemon=True)
         self.thread.start()

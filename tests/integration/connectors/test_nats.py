@@ -217,6 +217,16 @@ def test_a_deleted_consumer_is_replaced_without_a_repeat(server):
     assert stream.request("STREAM.INFO")["state"]["consumer_count"] == 0
 
 
+def test_a_subject_that_is_not_utf8_does_not_stop_the_spout(server):
+    stream = Stream(server)
+    with stream.connection() as nats:
+        nats.run(nats.client._send_command(b'PUB %b.caf\xe9 8\r\n{"id":1}\r\n' % stream.name.encode()))
+        nats.run(nats.client._flush_pending(force_flush=True))
+    until(lambda: stream.request("STREAM.INFO")["state"]["messages"])
+    with reading(stream.spout(of=None, outputs=["id"], metadata=["subject"])) as source:
+        assert source.take(1) == [(1, f"{stream.name}.caf\ufffd")]
+
+
 def test_large_messages_come_in_several_requests(server, monkeypatch):
     monkeypatch.setattr("rainband.sources.nats.reader.PULL_BYTES", 1)
     stream = Stream(server)
