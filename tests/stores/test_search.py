@@ -35,9 +35,11 @@ class TestContract(SearchContract):
         ({}, {"a": 1}, "text"),
         ({}, {"a": 1}, {"n": [1, "x"]}),
         ({}, {"a": 1}, {"": 1}),
+        ({}, {"a": 1}, {" ": 1}),
+        ({"properties": {"v": {"type": "keyword", "index": False}}}, "", "x" * 40_000),
         ({}, {"a": 1}, {f"f{number}": 1 for number in range(1100)}),
     ],
-    ids=["range", "date", "term", "strict", "object", "mixed", "unnamed", "fields"],
+    ids=["range", "date", "term", "strict", "object", "mixed", "unnamed", "blank", "column", "fields"],
 )
 def test_a_value_that_the_mapping_rejects_is_one_dead_letter(server, mappings, good, bad):
     store = InSearch(server, {"mappings": mappings})

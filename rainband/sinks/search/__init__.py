@@ -43,7 +43,11 @@ ABOUT_ROW = {
     "invalid_index_name_exception",
     TOO_LARGE,
 }
-ABOUT_VALUE = re.compile(r"immense term|Limit of (total fields|mapping depth)|cannot be changed from type|can't merge")
+# An illegal argument may also be a missing pipeline, or an alias without a write index. Those name no field.
+ABOUT_VALUE = re.compile(
+    r"immense term|Limit of (total fields|mapping depth)|cannot be changed from type|can't merge"
+    r"|^400 illegal_argument_exception: .*(\bfield |DocValuesField)"
+)
 ABOUT_DATA_STREAM = re.compile(r"allowed in data streams|creates data streams only")
 CURRENT_VERSION = re.compile(r"current version \[(\d+)\]")
 SCROLL = {"_source": False, "size": 5000, "sort": ["_doc"]}
@@ -265,7 +269,7 @@ def _apply_versioned(search: SearchConnection, actions: Sequence[bytes]) -> dict
 
 def _reason(search: SearchConnection, rejection: Rejection) -> str:
     """Describe a rejection for a dead letter. Raises ConnectionError if it is not the fault of the row."""
-    if rejection.kind in ABOUT_ROW or ABOUT_VALUE.search(rejection.reason):
+    if rejection.kind in ABOUT_ROW or ABOUT_VALUE.search(str(rejection)):
         return f"the index rejected it: {rejection.reason}"
     raise search.server.failure(f"it returned {rejection}")
 

@@ -1,13 +1,13 @@
 """`SearchSink` against a mock. tests/stores/test_search.py has the real servers."""
 
-from contextlib import closing
+from contextlib import closing, nullcontext
 
 import pytest
 
 from kit.column_stores import latest, task, write
 from kit.connectors import QUICK, piped, serving, until
 from kit.logins import SECRET, Login, SinkProbe, check_login
-from kit.search import InSearch, MockSearch, SearchContract
+from kit.search import InSearch, MockSearch, SearchContract, error
 from kit.sinks import tuples
 from rainband import Batch, LocalCluster, TopologyBuilder, TopologyContext, UsageError
 from rainband.connections import search
@@ -58,6 +58,21 @@ def test_a_busy_server_gets_only_the_rejected_items_again(server, monkeypatch):
         with pytest.raises(ConnectionError, match="429"):
             write(sink, "w-2", "id", [(4,)])
     assert sorted(store.documents()) == ["1", "2", "3"]
+
+
+@pytest.mark.parametrize(
+    ("reason", "is_about_row"),
+    [
+        ("object field cannot contain only whitespace: ['v. ']", True),
+        ('DocValuesField "v" is too large, must be <= 32766', True),
+        ("pipeline with id [add-field] does not exist", False),
+        ("no write index is defined for alias [field-notes]", False),
+    ],
+)
+def test_an_illegal_argument_is_a_dead_letter_only_if_it_is_about_a_field(server, monkeypatch, reason, is_about_row):
+    monkeypatch.setattr("kit.search.MockIndex.apply", lambda *action: error(400, "illegal_argument_exception", reason))
+    with task(InSearch(server).sink()) as sink, nullcontext() if is_about_row else pytest.raises(ConnectionError):
+        assert reason in write(sink, "w-1", "id", [(1,)])[0]
 
 
 def test_a_page_from_a_proxy_is_an_outage(server, monkeypatch):
