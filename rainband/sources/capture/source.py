@@ -68,6 +68,19 @@ class CaptureSource(MessageSource):
         wanted = set(map(plain_name, self.reader_key))
         return {name for name in columns if plain_name(name) in wanted}
 
+    def wanted_columns(self, table: str, columns: Iterable[str]) -> list[str]:
+        """Those of the `columns` that the rows of one of its `tables` are made of."""
+        names = list(columns)
+        rows = self.of_table(table).rows
+        if rows.as_dict:
+            return names
+        return [names[place] for places in rows.decoder.fields.places_in(names) for place in places]
+
+    def vanished_columns(self, table: str, before: Iterable[str], now: Iterable[str]) -> list[str]:
+        """The wanted columns that a table no longer has in any spelling."""
+        present = set(map(plain_name, now))
+        return [name for name in self.wanted_columns(table, before) if plain_name(name) not in present]
+
     def describe_misfit(self, table: str, columns: Iterable[str]) -> str:
         """Why the fields cannot be read from these columns of one of its `tables`, or ""."""
         try:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
 from rainband import UsageError
@@ -148,14 +148,6 @@ class Catalog(WantedTables):
         if (table := self.tables[name]) is None:
             raise UsageError(f"{self.connection.server.name} has no table {name}", "Create it, or correct its name")
         return table
-
-    def wanted_columns(self, name: str, columns: Iterable[str]) -> list[str]:
-        """Those of the `columns` that the rows of a table are made of."""
-        names = list(columns)
-        rows = self.source.of_table(name).rows
-        if rows.as_dict:
-            return names
-        return [names[place] for places in rows.decoder.fields.places_in(names) for place in places]
 
     def names_of(self, table: TableName) -> list[str]:
         database, wanted = self._fold(table)

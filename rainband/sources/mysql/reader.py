@@ -16,7 +16,6 @@ from itertools import compress
 from typing import TYPE_CHECKING, Any
 
 from rainband import UsageError, Wakeup
-from rainband.formats.fields import plain_name
 from rainband.sources.capture.changes import DELETE, TRUNCATE, Change, Relation, Transaction
 from rainband.sources.contract import Block, Reader
 from rainband.sources.messages import Trickle
@@ -278,7 +277,7 @@ class ChangeReader(Reader):
         stated_types = {column.lower(): text for column, text in effect.redefined}
         added = [column for column in table.columns if column.lower() in map(str.lower, effect.added)]
         dropped = list(effect.dropped)
-        vanished = [column for column in old_types if plain_name(column) not in map(plain_name, table.columns)]
+        vanished = self.source.vanished_columns(table.name, old_types, table.columns)
         notices = []
         if effect.kind is Kind.MIGRATED:
             added = [column for column in table.columns if column not in old_types]
@@ -296,12 +295,12 @@ class ChangeReader(Reader):
             if not self.source.as_dict:  # a field with a default would silently get that
                 altered["renamed or dropped"] = [column for column in vanished if column not in dropped]
         for verb, columns in altered.items():
-            if wanted := self.catalog.wanted_columns(table.name, columns):
+            if wanted := self.source.wanted_columns(table.name, columns):
                 what = f"ALTER TABLE has {verb} the column {', '.join(wanted)} of {table.name}"
                 self._report_unlogged(f"{what}, for which the binlog has no changes")
-        if unread := [column for column in added if not self.catalog.wanted_columns(table.name, [column])]:
+        if unread := [column for column in added if not self.source.wanted_columns(table.name, [column])]:
             notices.append(f"has the new column {', '.join(unread)}, which the spout does not read")
-        if renamed := self.catalog.wanted_columns(table.name, effect.renamed):
+        if renamed := self.source.wanted_columns(table.name, effect.renamed):
             notices.append(f"has a column that was renamed to {', '.join(renamed)}. Earlier rows are not emitted again")
         for notice in notices:
             self.context.task.report_notice(f"the table {table.name} {notice}")

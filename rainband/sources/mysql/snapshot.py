@@ -59,7 +59,7 @@ class Chunk:
 
 def read_chunk(catalog: Catalog, table: Table, after: Key, rows_max: int, time: float) -> Chunk:
     """Select the wanted columns of the rows behind the key `after`, or from the start if that is ()."""
-    names = dict.fromkeys([*catalog.wanted_columns(table.name, table.columns), *table.key])
+    names = dict.fromkeys([*catalog.source.wanted_columns(table.name, table.columns), *table.key])
     types = {name: table.columns[name] for name in names}
     # The text of a FLOAT has only six digits.
     columns = [

@@ -2,6 +2,7 @@
 
 import shutil
 import subprocess
+from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from zoneinfo import ZoneInfo
 
@@ -152,6 +153,20 @@ def test_the_snapshot_has_only_the_rows_that_the_publication_sends(db):
     run(db, "CREATE PUBLICATION five FOR TABLE t WHERE (id = 5)", "INSERT INTO t VALUES (1, 'a'), (5, 'b')")
     with reading(PostgresChanges("t", url=db.url, outputs=["id"], publication="five")) as changes:
         assert changes.take(1) == [(5, "snapshot")]
+
+
+def test_a_renamed_column_whose_field_has_a_default_is_reported(db):
+    @dataclass
+    class Note:
+        id: int
+        note: str = ""
+
+    with reading(PostgresChanges("t", url=db.url, of=Note, snapshot=False)) as changes:
+        run(db, "ALTER TABLE t RENAME COLUMN note TO text")
+        for _ in range(2):
+            changes.reader.check_at = 0
+            changes.reader.lag()
+    assert ["column note of t was renamed or dropped" in str(error) for error in changes.errors] == [True]
 
 
 def test_changes_that_are_not_in_the_log_are_noticed(db):
