@@ -67,40 +67,24 @@ def registered_parser(
     return Registry(format, context).codec(make)
 
 
-class ParserOnLoop:
-    """Wraps a `registered_parser` for a bolt on the worker's loop, which must not wait for the registry.
+def without_blocking(parse: Codec) -> Codec:
+    """Wrap a `registered_parser` for the worker's loop. It raises RetryLater until a thread has fetched the schema."""
+    pool = ThreadPoolExecutor(1, "rainband-registry")
+    first_parses: dict[bytes, Future[Any]] = {}  # by frame
 
-    A thread fetches each new schema. Calls raise RetryLater meanwhile, and while the registry is unavailable.
-    """
-
-    def __init__(self, parse: Codec) -> None:
-        self.parse = parse
-        self.fetched: set[bytes] = set()  # the frames whose schemas are cached
-        self.fetch: Future[None] | None = None
-
-    def __call__(self, data: bytes) -> Any:
+    def parse_if_fetched(data: bytes) -> Any:
+        if data[:FRAME] not in first_parses:
+            first_parses[data[:FRAME]] = pool.submit(parse, data)
+        first = first_parses[data[:FRAME]]
+        if not wait([first], FETCH_WAIT_S).done:
+            raise RetryLater.planned(FETCH_PAUSE_S)
         try:
-            while self.fetch is not None or data[:FRAME] not in self.fetched:
-                self._await_fetch(data)
-            return self.parse(data)
+            return first.result() if isinstance(first.exception(), ConnectionError) else parse(data)
         except ConnectionError as error:  # other rows succeed meanwhile, so it would count as the fault of this one
-            self.fetched.clear()  # the next request builds a new client
+            first_parses.clear()  # the next request builds a new client, which has no schemas
             raise RetryLater(message=str(error)) from None
 
-    def _await_fetch(self, data: bytes) -> None:
-        if self.fetch is None:
-            pool = ThreadPoolExecutor(1, "rainband-registry")
-            self.fetch = pool.submit(self._fetch_schema, data)
-            pool.shutdown(wait=False)
-        if not wait([self.fetch], FETCH_WAIT_S).done:
-            raise RetryLater.planned(FETCH_PAUSE_S)
-        fetch, self.fetch = self.fetch, None
-        fetch.result()
-
-    def _fetch_schema(self, data: bytes) -> None:
-        with suppress(ValueError):  # the call for these bytes raises it again
-            self.parse(data)
-        self.fetched.add(data[:FRAME])
+    return parse_if_fetched
 
 
 def _protobuf_parser(client: Any, schema: Any) -> Codec:

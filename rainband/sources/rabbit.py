@@ -118,7 +118,8 @@ class RabbitReader(QueueReader):
         self.is_counting = False
         self.has_got: bool | None = None  # the answer to the last `basic_get`
         try:
-            channel.add_callback(self._found_empty, [import_module("pika.spec").Basic.GetEmpty], one_shot=False)
+            get_empty = import_module("pika.spec").Basic.GetEmpty
+            channel.add_callback(lambda _: setattr(self, "has_got", False), [get_empty], one_shot=False)
             channel._on_deliver = partial(_deliver_all, channel._on_deliver)
             channel._on_getok = partial(_deliver_all, channel._on_getok)
             channel.add_on_cancel_callback(self._cancelled)
@@ -179,9 +180,6 @@ class RabbitReader(QueueReader):
     def _got(self, *delivery: Any) -> None:
         self.has_got = True
         self._delivered(*delivery)
-
-    def _found_empty(self, _: Any) -> None:
-        self.has_got = False
 
     def _counted(self, frame: Any) -> None:
         is_first = self.source.context.task.task_index == 0  # the lags of all tasks are added

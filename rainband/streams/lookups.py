@@ -14,7 +14,7 @@ from typing import Any
 from uuid import UUID
 
 from rainband import InvalidTopology, Spout, StatefulBolt, TopologyContext, Tuple
-from rainband.formats.registered import ParserOnLoop, is_framed, registered_parser
+from rainband.formats.registered import is_framed, registered_parser, without_blocking
 from rainband.sources import Deletions, SourceSpout
 from rainband.sources.deletions import TRUNCATE, Tombstone
 from rainband.streams.assembly import Assembled
@@ -145,7 +145,7 @@ class TableSteps(PlainSteps):
         first = without_filters(self.program.first)
         self.finding = Chain(replace(self.program, first=first), lambda row, **_: self.found.append(row[0]))
         self.key_field = key_field_of(first)
-        self.parse_key = self.deletions.format and ParserOnLoop(registered_parser(self.deletions.format, context))
+        self.parse_key = self.deletions.format and without_blocking(registered_parser(self.deletions.format, context))
 
     def execute(self, tup: Tuple) -> None:
         kind = self.deletions.kind_of(tup.__getitem__)

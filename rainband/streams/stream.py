@@ -17,18 +17,7 @@ from rainband.streams.functions import argument_type, function_of, needs_loop, r
 from rainband.streams.hints import KEYED, code_for, no_such_step
 from rainband.streams.keyed import KeyedStream, WindowedStream, no_key
 from rainband.streams.sides import Latest, SideOptions, step_with_side
-from rainband.streams.steps import (
-    Address,
-    BatchOptions,
-    Calls,
-    Head,
-    Options,
-    Read,
-    Shape,
-    Step,
-    Write,
-    with_call_options,
-)
+from rainband.streams.steps import Address, BatchOptions, Calls, Head, Options, Read, Shape, Step, Write
 from rainband.streams.traits import BRANCHES, CONSUMES, MAPS, PASSES_ON, Order, Traits
 from rainband.tables.cache import CACHE_ROWS, CACHE_S
 from rainband.topology.inspection import is_async
@@ -315,7 +304,7 @@ class Stream(Generic[T]):
         decides_itself = isinstance(target, StatefulBolt | MailboxBolt | Sink) or is_async(target)
         if decides_itself and named.pop("blocking", target.blocking) != target.blocking:
             self.builder.warn(f"to({name!r}): blocking has no effect on this kind of bolt. Set it in the bolt's class")
-        self._write(name, with_call_options(target, named), fields, key, delivery, named)
+        self._write(name, Write.with_call_options(target, named), fields, key, delivery, named)
 
     def _write(
         self, name: str, target: Bolt, fields: Sequence[str], key: Sequence[str], delivery: str | None, options: Any

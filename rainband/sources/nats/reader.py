@@ -280,26 +280,20 @@ class NatsReader(Reader):
         """
         replaces = self.config.get("max_msgs_per_subject", 0) > 0 or self.config.get("allow_rollup_hdrs")
         expires = any(self.config.get(limit, 0) > 0 for limit in ("max_age", "max_msgs", "max_bytes", "allow_msg_ttl"))
-        if not holes:
-            return
         is_upper_bound = replaces or self._has_filter
-        if is_upper_bound:
+        if holes and is_upper_bound:
             first = first or self._stream_info()["state"]["first_seq"]
             holes = [range(hole.start, min(hole.stop, first)) for hole in holes]
         if missed := sum(map(len, holes)):
             count = f"up to {missed:,}" if is_upper_bound else f"{missed:,}"
             name = f"{self.stream} ({self.subject})" if self._has_filter else self.stream
             problem = f"{name}: {count} messages expired or were deleted unread, from sequence {holes[0].start} on"
-            if not replaces or expires or self._has_no_replacements():
+            full_subject = 1 if self.config.get("allow_rollup_hdrs") else self.config.get("max_msgs_per_subject")
+            if not replaces or expires or self._stream_info()["state"]["messages"] < full_subject:
                 self.source.context.report_gap(problem, missed)
             elif (now := self.source.context.now()) >= self.source.noticed_at + NOTICE_S:
                 self.source.noticed_at = now
                 self.source.context.task.report_notice(f"{name}: {count} {REPLACED_OR_PURGED}")
-
-    def _has_no_replacements(self) -> bool:
-        """Whether the stream has too few messages for any subject to have reached its limit."""
-        needed = 1 if self.config.get("allow_rollup_hdrs") else self.config["max_msgs_per_subject"]
-        return bool(self._stream_info()["state"]["messages"] < needed)
 
 
 def _nanoseconds(text: str) -> int:

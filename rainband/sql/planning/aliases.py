@@ -55,14 +55,11 @@ def with_source_names(table: Table) -> Table:
     if pairs and isinstance(marks := table.options.get("delete_if"), dict):
         columns = {field: name for name, field in pairs}
         table.options["delete_if"] = {columns.get(field, field): value for field, value in marks.items()}
-    return replace(table, renamed=table.renamed + pairs) if pairs else table
+    return _apply_source_columns(replace(table, renamed=table.renamed + pairs) if pairs else table)
 
 
-def apply_source_columns(table: Table) -> None:
-    """Let the columns in the option `source_columns` be read under other names. Raises UsageError.
-
-    The query keeps its names, and thus its state, after a column has been renamed in the database.
-    """
+def _apply_source_columns(table: Table) -> Table:
+    """The option `source_columns` lets a query keep its names, and so its state, after a rename. Raises UsageError."""
     given = table.options.get("source_columns", {})
     if given and not reads_log(table):
         raise UsageError(f"'{table.connector}' has no option source_columns", "Use AS in the query")
@@ -76,7 +73,7 @@ def apply_source_columns(table: Table) -> None:
         fields[column] = field
     if len({fields.get(name, name) for name in table.columns}) < len(table.columns):
         raise UsageError(f"source_columns makes two columns of {table.name} read the same one", "Remove one of them")
-    table.renamed = tuple(fields.items())
+    return replace(table, renamed=tuple(fields.items())) if given else table
 
 
 def names_in_plan(branches: Iterable[Branch]) -> set[str]:

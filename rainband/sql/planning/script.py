@@ -17,14 +17,7 @@ from rainband import Sink, UsageError
 from rainband.sql.connectors import gives_changes, sink_of, spout_of, takes_deletions
 from rainband.sql.database import Function, not_null, reason
 from rainband.sql.plan import VIEW, Columns, Static, Table
-from rainband.sql.planning.aliases import (
-    apply_source_columns,
-    escape,
-    names_in_plan,
-    suspect_names,
-    unescaped,
-    with_source_names,
-)
+from rainband.sql.planning.aliases import escape, names_in_plan, suspect_names, unescaped, with_source_names
 from rainband.sql.planning.binder import Binder
 from rainband.sql.planning.consistency import LEVELS, check_consistency
 from rainband.sql.planning.declarations import (
@@ -422,7 +415,6 @@ class Script:
     def _opened(self, table: Table) -> Table:
         if not table.columns:
             self._guess(table)
-        apply_source_columns(table)
         if table.is_looked_up:
             return as_looked_up(table)
         if table.is_database:

@@ -55,8 +55,7 @@ class Mask:
     def by_field(self, fields: Sequence[str], values: Sequence[Any]) -> Iterator[tuple[str, Any]]:
         """The fields of a row with their values, for taps and dead letters. Parts of values are left to `value`."""
         hidden = self.names | partial_results_in(fields) if self.names else self.names
-        for name, value in zip(fields, self._without_paired_key(fields, values), strict=False):
-            yield name, MASKED if name in hidden else value
+        return ((name, MASKED if name in hidden else value) for name, value in self._unpaired(fields, values).items())
 
     def value(self, value: Any, found: list[Any] | None = None, depth: int = 0) -> Any:
         """The value without masked parts, which are added to `found`. What had such parts becomes a dict or a list."""
@@ -86,8 +85,7 @@ class Mask:
         self, fields: Sequence[str], values: Sequence[Any], stream: str, found: list[Any], depth: int = 0
     ) -> dict[str, Any]:
         """The values of a row by field."""
-        by_field = dict(zip(fields, self._without_paired_key(fields, values), strict=False))
-        return self._named(by_field, self.covers(fields, stream), found, depth)
+        return self._named(self._unpaired(fields, values), self.covers(fields, stream), found, depth)
 
     def describe(self, tup: Tuple | None) -> str:
         """A tuple for an error record, at most 500 characters."""
@@ -118,13 +116,13 @@ class Mask:
         lines = text.split("\n")  # in a traceback, the lines of code are indented
         return "\n".join([line if line.startswith("  ") else self._unquoted(line) for line in lines])
 
-    def _without_paired_key(self, fields: Sequence[str], values: Sequence[Any]) -> Sequence[Any]:
-        """An element of a stream that is a plain pair may be the result of a keyed step, such as (key, total)."""
-        if "key" not in self.names or tuple(fields) not in (("value",), KEYED_ELEMENTS[0]) or not values:
-            return values
-        *keys, element = values
-        is_pair = type(element) is tuple and len(element) == 2
-        return (*keys, (MASKED, element[1])) if is_pair else values
+    def _unpaired(self, fields: Sequence[str], values: Sequence[Any]) -> dict[str, Any]:
+        """The values by field, without the first item of an element that may be a stream's (key, result) pair."""
+        row = dict(zip(fields, values, strict=False))
+        is_element = "key" in self.names and row.keys() - {"key"} == {"value"}
+        if is_element and type(row["value"]) is tuple and len(row["value"]) == 2:
+            row["value"] = (MASKED, row["value"][1])
+        return row
 
     def _named(self, values: Mapping[Any, Any], hidden: frozenset[str], found: list[Any], depth: int) -> dict[Any, Any]:
         found += [value for name, value in values.items() if name in hidden]

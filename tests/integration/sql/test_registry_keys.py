@@ -4,6 +4,7 @@ import io
 import json
 import threading
 from collections import Counter
+from contextlib import suppress
 from datetime import date, datetime
 from decimal import Decimal
 from uuid import UUID, uuid4
@@ -16,12 +17,12 @@ from confluent_kafka.schema_registry.protobuf import ProtobufSerializer
 from confluent_kafka.serialization import SerializationContext
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory, timestamp_pb2
 
-from kit.connectors import QUICK, WAIT_S
+from kit.connectors import QUICK, WAIT_S, until
 from kit.queries import WRITTEN, outcome, topology_of
 from kit.registry import Registry
 from rainband import LocalCluster, RetryLater, complete_topology
 from rainband.formats import Avro
-from rainband.formats.registered import ParserOnLoop, registered_parser
+from rainband.formats.registered import registered_parser, without_blocking
 from rainband.sources import KafkaSpout
 from rainband.sources.deletions import Tombstone
 from rainband.streams import StreamBuilder
@@ -151,13 +152,17 @@ def test_a_tombstone_waits_for_the_registry_and_keeps_its_place(registry):
 def test_a_registry_that_hangs_does_not_block_the_caller(registry):
     key, answer, may_answer = avro(registry, "long", 1), registry.answer, threading.Event()
     registry.answer = lambda *request: may_answer.wait(60) and answer(*request)
-    parse = ParserOnLoop(registered_parser(Avro(registry=registry.url), None))
+    parse = without_blocking(registered_parser(Avro(registry=registry.url), None))
     with pytest.raises(RetryLater) as raised:
         parse(key)
     may_answer.set()
     assert raised.value.is_planned  # and not the request's timeout
-    parse.fetch.result()
-    assert parse(key) == 1
+
+    def parsed():
+        with suppress(RetryLater):
+            return parse(key)
+
+    assert until(parsed) == 1
 
 
 def test_a_protobuf_key_is_parsed_with_its_registered_file(registry):
