@@ -33,7 +33,7 @@ class StateShower:
             if field in mask.covers(plan.components[source.component].streams[source.stream].fields)
         }
         # The key of a stream counts as masked, unless `key_by` shows that it comes from another field.
-        fields = {key.field for key in component.keyed_by}
+        fields = {field for key in component.keyed_by for field in key.field.split(", ")}
         if fields and fields.isdisjoint(["", *masked]) and "key" not in masked:
             self.hidden_parts = set()
 

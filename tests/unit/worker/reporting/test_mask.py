@@ -74,6 +74,13 @@ class Fails(StatefulBolt):
         fail(tup)
 
 
+class Counts(StatefulBolt):
+    count = State(0)
+
+    def execute(self, tup):
+        self.count += 1
+
+
 class Payments(Spout):
     outputs = ("card", "cents")
 
@@ -132,6 +139,22 @@ def test_dead_letters_show_a_key_from_another_field():
     rows = payments(["card"])
     rows.key_by("shop").sum("shop")
     assert [values["key"] for values in letters_of(rows)] == ["north"]
+
+
+@pytest.mark.parametrize(
+    ("steps", "key"),
+    [
+        (lambda rows: rows.key_by("shop", "card").count(name="kept"), ("***",)),
+        (lambda rows: rows.key_by("shop", "card").to("kept", Counts()), ("north", "***")),
+        (lambda rows: rows.key_by("shop", "cents").count(name="kept"), (("north", 987),)),
+    ],
+)
+def test_a_scan_hides_a_key_of_several_fields_if_one_is_masked(steps, key):
+    steps(rows := payments(["card"]))
+    with LocalCluster(virtual_clock=True) as cluster:
+        running = cluster.submit(rows.builder.create_topology())
+        running.wait_drained(60)
+        assert list(dict(running.scan("kept"))) == [key]
 
 
 def test_a_tap_hides_the_key_and_the_number_for_an_aggregate():
