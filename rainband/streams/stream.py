@@ -302,7 +302,7 @@ class Stream(Generic[T]):
         named: dict[str, Any] = {**options, "notice": notice}
         # Such bolts may be invalid with another `blocking`, and programs that pass it must keep working.
         decides_itself = isinstance(target, StatefulBolt | MailboxBolt | Sink) or is_async(target)
-        if decides_itself and named.pop("blocking", target.blocking) != target.blocking:
+        if decides_itself and named.pop("blocking", None) not in (None, target.blocking):
             self.builder.warn(f"to({name!r}): blocking has no effect on this kind of bolt. Set it in the bolt's class")
         self._write(name, Write.with_call_options(target, named), fields, key, delivery, named)
 

@@ -373,6 +373,11 @@ def test_blocking_of_to_applies_to_a_plain_bolt_and_warns_for_an_async_one(payme
     assert [warning.partition(":")[0] for warning in topology.warnings if "blocking" in warning] == ["to('awaits')"]
 
 
+def test_call_options_that_are_none_leave_the_bolt_as_it_is(payments):
+    payments.to("spend", Spend(), key=["user"], max_in_flight=None, blocking=None, waits_for_outages=None)
+    assert not payments.builder.create_topology().warnings
+
+
 def test_the_tuples_of_a_spout_reach_a_bolt_with_their_fields():
     builder = StreamBuilder("spend")
     builder.source(IterableSpout([("ann", 2)], outputs=["user", "cents"])).key_by("user").to("spend", Spend())
