@@ -45,6 +45,7 @@ class TopologyContext:
     """
 
     is_first_start = False
+    _follows_drop = False  # it starts from a savepoint whose state was dropped, at least in part
     code_directory: Path | None = None
 
     def __init__(

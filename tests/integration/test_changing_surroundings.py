@@ -313,6 +313,19 @@ def test_a_new_snapshot_warns_of_deleted_rows_unless_the_mirror_starts_over(data
         running.kill(wait_s=0)
 
 
+def test_a_first_snapshot_after_a_deploy_gets_no_warning(database):
+    create_users(database, "paused")
+    topology = python_mirror(database, "paused", "id", "name")
+    with LocalCluster() as cluster:
+        cluster.submit(topology, active=False).wait_until(lambda now: now.checkpoints and now.checkpoints.completed, 60)
+        running = cluster.submit(topology, replace=True)
+        running.activate()
+        until(lambda: mirrored(database, "paused"), running.errors)
+        running.wait_until(lambda now: now.emitted, 60)
+        assert "new snapshot" not in str(running.errors())
+        running.kill(wait_s=0)
+
+
 def test_changes_from_before_a_rename_are_dead_letters_and_do_not_stop_the_deploy(database):
     create_users(database, "backlog")
     with LocalCluster() as cluster:

@@ -15,9 +15,8 @@ from rainband.sources.contract import Block, SourceContext
 from rainband.sources.messages import MessageSource
 
 NEW_SNAPSHOT = (
-    "the spout starts with a new snapshot. If it has run before, rows that are deleted between its last run and the "
-    "end of this snapshot may stay in a mirror. For an exact one, give its sink owns_table=True, and deploy with "
-    "--drop-state '*'"
+    "the spout starts with a new snapshot, so rows that were deleted since it last ran may stay in a mirror. "
+    "For an exact mirror, set owns_table on its sink, and deploy with --drop-state '*'"
 )
 
 
@@ -91,7 +90,7 @@ class CaptureSource(MessageSource):
 
     def report_new_snapshot(self, task: TopologyContext) -> None:
         """Call this when a reader starts without a position. At a topology's first start, the sinks report old rows."""
-        if self.snapshot and task.plan.has_state and not task.is_first_start:
+        if self.snapshot and task._follows_drop and not task.is_first_start:
             task.report_notice(NEW_SNAPSHOT)
 
     def origin(self, change: Change) -> str:

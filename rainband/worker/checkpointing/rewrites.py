@@ -16,6 +16,7 @@ def mark_first_starts(start: Checkpoint | None, wiring: Wiring) -> None:
     """Before `prepare`, tell the sinks that are to empty their tables that they have their first start."""
     rewritten, is_new = rewritten_sinks(start, wiring.plan), has_never_run(start)
     for task in wiring.tasks.values():
+        task.context._follows_drop = start is not None and bool(start.dropped)
         if is_new or task.component in rewritten:
             task.context.is_first_start = True
 
