@@ -88,7 +88,7 @@ function paintHeat(canvas, points, scale) {
   const context = canvas.getContext("2d");
   context.clearRect(0, 0, width, height);
   context.fillStyle = getComputedStyle(canvas).color;
-  for (const point of points) {
+  for (const point of points.filter(({ p99_s }) => p99_s > 0)) { // a few stray samples may be far below the axis
     const parts = rowsOf(point.buckets ?? {}, scale);
     const right = width * scale.across(point.at);
     const left = width * scale.across(point.at - point.seconds);
