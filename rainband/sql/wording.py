@@ -24,7 +24,7 @@ FIXES = {
     "no_files": "Correct the path. Pass follow = true to wait for files, or check = false if only the workers have "
     f"them {IN_WITH}",
     "no_files_on_worker": f"Correct the path, or pass follow = true {IN_WITH}",
-    "no_avro_schema": f"Pass schema, or for messages registry = 'URL' {IN_WITH}",
+    "no_avro_schema": f"Set schema, or registry = 'URL' if the messages use one {IN_WITH}",
     "no_registry": f"pass registry = 'URL' {IN_WITH}",
     "unencrypted_registry": f"Write registry = 'https://HOST:PORT' {IN_WITH}",
     "bad_registry_secret": f"Store https://USER:PASSWORD@HOST in it, or USER:PASSWORD with registry = 'URL' {IN_WITH}",
@@ -34,7 +34,7 @@ FIXES = {
     "op_field_in_use": f"Write op_field = 'change' {IN_WITH}",
     "needs_snapshot": f"To read the current rows, write snapshot = true {IN_WITH}",
     "invalid_key": f"Correct that row, which may have a zero date, or pass snapshot = false {IN_WITH}",
-    "no_replica_identity": f"Give it a primary key, or else REPLICA IDENTITY FULL and write snapshot = false {IN_WITH}",
+    "no_replica_identity": f"Give it a primary key, or set REPLICA IDENTITY FULL and write snapshot = false {IN_WITH}",
 }
 MESSAGES = {"unknown_time_unit": "it is {value!r:.80}, which is too large for seconds since 1970"}
 CLASS_NAME = re.compile(r"^\w+(?:Spout|Sink): ")  # a label that means nothing in SQL

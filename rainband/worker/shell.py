@@ -90,7 +90,7 @@ class WorkerShell:
         else:
             answer = answer_to(message, self.worker, now)
             if isinstance(answer, ReplayProgress) and answer.done.replayed:
-                # By the last heartbeat, the topology may be drained. Nimbus must know better before the client does.
+                # The last heartbeat may say that the topology is drained, so correct it before the client hears.
                 self.beat(now)
             return answer
         return None

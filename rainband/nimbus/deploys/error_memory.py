@@ -1,6 +1,6 @@
 """Keeps in a topology's row what `metrics/new_errors.py` needs to tell which errors began with a deploy. Pure.
 
-The error log will not do, because a standby that takes over does not have it.
+The error log is not enough, because a standby that takes over does not have it.
 """
 
 from __future__ import annotations

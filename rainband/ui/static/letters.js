@@ -99,7 +99,7 @@ export class LettersPage {
 function factsOf({ letters, groups, kept, silent }, now, late, newest) {
   const total = now && (late ? now.late : now.dead_letters);
   return [`${count(kept, late ? "late row" : "dead letter")} stored.`,
-    total > kept && `There have been ${number(total)} in all, including any that are newer than this list or no longer stored.`,
+    total > kept && `There have been ${number(total)} in total. The others are newer than this list, or no longer stored.`,
     !groups.length && letters.length < kept
       && `The ${newest ? "newest" : "oldest"} ${number(letters.length)} are shown.`,
     now?.evicted > 0 && `The store filled up and evicted ${count(now.evicted, "row")}.`,

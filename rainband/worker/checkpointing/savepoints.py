@@ -354,10 +354,10 @@ class Redistribution:
                 return (*values[0], *row[width:]) if width > 1 else row
         elif set(new.key_fields) <= set(self.old.fields_of(number)) - ({"key"} if keyed.key_fields else set()):
             return row
-        key_fix = f"Give it the key of '{keyed.id}' in the running version, or deploy" if keyed.key_fields else "Deploy"
+        key_fix = f"Keep the key that '{keyed.id}' has now, or deploy" if keyed.key_fields else "Deploy"
         raise state_mismatch(
-            f"the rows that are waiting in '{before}' lack the key that it has now",
-            f"{key_fix} once they have finished or are dead letters. To lose them, use --drop-state {before}",
+            f"the rows that are waiting in '{before}' lack its new key",
+            f"{key_fix} once they have been processed or dead-lettered. To discard them, use --drop-state {before}",
         )
 
     def _new_input(self, before: str, number: int, is_sink: bool) -> NewInput | None:

@@ -11,10 +11,7 @@ from rainband.worker.tasks.local_task import LocalBolt
 
 RECONNECT = "If a connection has broken, reopen it in after_failure(error) of the bolt or step."
 # A closed connection may raise anything, even a ValueError. But usually such an error has another cause.
-MAYBE_RECONNECT = (
-    "Check the error for a bug or bad data. Only if a broken connection is the cause, "
-    "reopen it in after_failure(error) of the bolt or step."
-)
+MAYBE_RECONNECT = f"First check the error for a bug or bad data. {RECONNECT}"
 
 
 def with_reconnect_advice(count: TaskCount, bolt: LocalBolt) -> TaskCount:
