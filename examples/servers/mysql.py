@@ -14,7 +14,7 @@ from servers.conda import conda_program
 from servers.daemon import LOGIN, PASSWORD, ServerProcess, certificate, program
 
 SETUP = f"""SET sql_log_bin = 0;
-CREATE DATABASE IF NOT EXISTS shop;
+CREATE DATABASE IF NOT EXISTS shop CHARACTER SET utf8mb4;
 CREATE USER IF NOT EXISTS admin@'127.0.0.1';
 GRANT ALL ON *.* TO admin@'127.0.0.1' WITH GRANT OPTION;
 CREATE USER IF NOT EXISTS rainband@'127.0.0.1' IDENTIFIED BY '{PASSWORD}';

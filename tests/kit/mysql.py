@@ -651,7 +651,10 @@ class MySqlChangesContract:
                 replica.run(f"CHANGE REPLICATION SOURCE TO {options}", "START REPLICA")
             else:
                 replica.run(f"CHANGE MASTER TO {login}, MASTER_USE_GTID = slave_pos", "START REPLICA")
-            until(lambda: replica.run("SHOW TABLES") and len(replica.run("SELECT * FROM notes")) == 3)
+            until(
+                lambda: replica.run("SHOW TABLES") and len(replica.run("SELECT * FROM notes")) == 3,
+                explain=lambda: (replica.directory / "log").read_text()[-1500:],
+            )
             assert len(rows_since(spout_of(replica), None)) == 3
             replica.run("STOP REPLICA", "INSERT INTO notes VALUES (4, 'd')")
             assert rows_since(spout_of(replica), position) == [(3, "c", "insert"), (4, "d", "insert")]
