@@ -58,8 +58,6 @@ LINES_MAX = 1000
 STAMPED = re.compile(r"\b(t\d-\d+)-\d+")
 RPC_DELAY_S = 0.001
 
-logging.getLogger("rainband").setLevel(logging.CRITICAL + 1)
-
 
 @dataclass
 class SubmittedTopology:
@@ -93,6 +91,7 @@ class World:
     """A cluster as `options` say, struck by `faults`."""
 
     def __init__(self, options: Options, faults: tuple[Fault, ...], trace: bool = False) -> None:
+        logging.getLogger("rainband").setLevel(logging.CRITICAL + 1)
         self.options = options
         self.directory = mkdtemp(prefix="rainband-simulation-")
         self.remove_directory = weakref.finalize(self, shutil.rmtree, self.directory, True)
