@@ -413,6 +413,19 @@ class MySqlChangesContract:
             catch_up(source)
             assert "has converted the column v" in reported(source)
 
+    def test_adding_auto_increment_is_a_gap_but_keeping_it_is_not(self, server):
+        with self.following(server) as source:
+            server.run("INSERT INTO notes VALUES (0, 'renumbered')", "DELETE FROM notes WHERE id = 1")
+            server.run("ALTER TABLE notes MODIFY id INT AUTO_INCREMENT")
+            catch_up(source)
+            assert server.run("SELECT id FROM notes WHERE id = 0") == []
+            assert "has converted the column id" in reported(source)
+        with reading(spout_of(server)) as source:
+            catch_up(source)
+            server.run("ALTER TABLE notes MODIFY id BIGINT AUTO_INCREMENT")
+            catch_up(source)
+            assert not source.errors
+
     def test_a_renamed_column_whose_field_has_a_default_is_a_gap(self, server):
         with self.following(server, "ALTER TABLE notes ADD cents INT", outputs=(), of=Priced) as source:
             server.run("ALTER TABLE notes RENAME COLUMN cents TO price")

@@ -32,6 +32,7 @@ class ColumnType(NamedTuple):
     text: str
     collation: str
     is_nullable: bool = True
+    is_auto_increment: bool = False
 
     @property
     def kind(self) -> str:
@@ -62,6 +63,8 @@ class ColumnType(NamedTuple):
 
     def may_convert(self, old: ColumnType, stated_type: str, *, is_strict: bool) -> bool:
         """Whether an ALTER TABLE may have changed values. A later one may have replaced the type that it has stated."""
+        if self.is_auto_increment and not old.is_auto_increment:  # which renumbers the rows that have 0 or NULL
+            return True
         if old.is_nullable and not self.is_nullable and (not is_strict or self.kind == "timestamp"):
             return True
         stated = self._replace(text=stated_type or self.text)
@@ -100,7 +103,15 @@ def describe(connection: Connection, name: str) -> Table | None:
         raise UsageError(f"the table {name} is system-versioned, so its log includes its history", "Read another table")
     if not key_parts:
         raise UsageError(f"the table {name} has no primary key", "Add one")
-    columns = {row[0]: ColumnType(row[1], row[2] or "binary", is_nullable=row[3] == "YES") for row in listed}
+    columns = {
+        column: ColumnType(
+            text=text,
+            collation=collation or "binary",
+            is_nullable=nullable == "YES",
+            is_auto_increment="auto_increment" in extra,
+        )
+        for column, text, collation, nullable, _, _, extra, *_ in listed
+    }
     for _, _, _, _, column, _, _, prefix_length, *_ in key_parts:
         if prefix_length or columns[column].kind not in KEY_TYPES:
             what = f"a prefix of {column}" if prefix_length else f"the {columns[column].kind.upper()} column {column}"

@@ -18,7 +18,7 @@ class KnownTable(NamedTuple):
     """The last key that was copied: () before the first, and None after the last."""
     key_order: str
     """The order in which `last` is valid."""
-    columns: tuple[tuple[str, str, str, bool], ...]
+    columns: tuple[tuple[str, str, str, bool, bool], ...]
     """The name and the `ColumnType` of each column."""
 
 
