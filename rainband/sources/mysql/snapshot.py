@@ -61,11 +61,7 @@ def read_chunk(catalog: Catalog, table: Table, after: Key, rows_max: int, time: 
     """Select the wanted columns of the rows behind the key `after`, or from the start if that is ()."""
     names = dict.fromkeys([*catalog.source.wanted_columns(table.name, table.columns), *table.key])
     types = {name: table.columns[name] for name in names}
-    # The text of a FLOAT has only six digits.
-    columns = [
-        f"CAST({quoted(name)} AS DOUBLE)" if column.kind in ("float", "double") else quoted(name)
-        for name, column in types.items()
-    ]
+    columns = [_select_exactly(quoted(name), column) for name, column in types.items()]
     # With (a, b) > (1, 2), the server would scan the index from its start.
     condition = "FALSE" if after else "TRUE"
     for name, literal in reversed(list(zip(map(quoted, table.key), after, strict=False))):
@@ -111,6 +107,15 @@ def are_up_to(connection: Connection, keys: Sequence[Key], last: Key | None) -> 
     for start in range(0, len(tests), COMPARISONS_PER_QUERY):
         answers += connection.run(f"SELECT {', '.join(tests[start : start + COMPARISONS_PER_QUERY])}")[0]
     return [answer == "1" for answer in answers]
+
+
+def _select_exactly(name: str, column: ColumnType) -> str:
+    """Return the expression that selects a column's value as the binlog has it."""
+    if column.kind in ("float", "double"):  # the text of a FLOAT has only six digits
+        return f"CAST({name} AS DOUBLE)"
+    if column.text == "year(2)":  # its text lacks the century, and YEAR() turns the zero year into 1900
+        return f"IF(YEAR({name}) = 1900, 0, YEAR({name}))"
+    return name
 
 
 def _literal(value: object, column: ColumnType) -> str | None:

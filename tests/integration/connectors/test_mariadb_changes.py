@@ -23,6 +23,15 @@ class TestMariaDb(MySqlChangesContract):
         with pytest.raises(UsageError, match="system-versioned"):
             position_now(spout_of(server))
 
+    def test_a_two_digit_year_is_the_same_in_the_snapshot_and_the_log(self, server):
+        server.run("ALTER TABLE notes ADD made YEAR(2)")
+        spout = spout_of(server, outputs=["id", "made"])
+        position = position_now(spout)
+        server.run("INSERT INTO notes (id, made) VALUES (1, 1999), (2, 2000), (3, 2155), (4, '0000'), (5, NULL)")
+        expected = [(1, 1999), (2, 2000), (3, 2155), (4, 0), (5, None)]
+        assert [row[:2] for row in rows_since(spout, position)] == expected
+        assert [row[:2] for row in rows_since(spout, None)] == expected
+
     def test_several_replication_domains(self, server):
         with self.following(server) as source:
             for domain in (7, 0, 7):
