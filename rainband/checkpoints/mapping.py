@@ -77,7 +77,7 @@ class StateMapping:
 
     @cached_property
     def resized(self) -> set[str]:
-        """The new components that had another number of tasks, or that continue none."""
+        """The new plan's components that have no predecessor, or whose number of tasks has changed."""
         old_sizes = {self.component(name): len(tasks) for name, tasks in self.old.tasks.items()}
         return {name for name, tasks in self.new.tasks.items() if old_sizes.get(name) != len(tasks)}
 

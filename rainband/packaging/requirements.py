@@ -27,7 +27,7 @@ NESTED = re.compile(r"(-r|--requirement|-c|--constraint)[ =]*(.+)")
 PROJECT_ITSELF = ("-e .", ".")  # it is uploaded, so only its dependencies are installed
 EXPORT = "Pass a requirements file instead, such as the output of uv export or poetry export"
 REQUIRE_HASHES = "--require-hashes"
-# These start the lines that name the packages which a uv.lock overrides or omits. Older supervisors see comments.
+# Prefixes of the lines for packages that a uv.lock overrides or omits. Older supervisors read them as comments.
 OVERRIDDEN = "# overridden: "
 EXCLUDED = "# excluded: "
 BUILT_WHEELS = ".rainband-wheels"  # in the cache and in a bundle: the wheels of local packages, by their digest

@@ -300,7 +300,7 @@ class Stream(Generic[T]):
             return
         notice = ONE_COLUMN.format(name=name) if isinstance(target, Sink) else ""
         named: dict[str, Any] = {**options, "notice": notice}
-        # Such bolts may be invalid with another `blocking`, and programs that pass it must keep working.
+        # Changing `blocking` could make these bolts invalid, which would break programs that already pass it.
         decides_itself = isinstance(target, StatefulBolt | MailboxBolt | Sink) or is_async(target)
         if decides_itself and named.pop("blocking", None) not in (None, target.blocking):
             self.builder.warn(f"to({name!r}): blocking has no effect on this kind of bolt. Set it in the bolt's class")

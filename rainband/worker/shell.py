@@ -90,7 +90,7 @@ class WorkerShell:
         else:
             answer = answer_to(message, self.worker, now)
             if isinstance(answer, ReplayProgress) and answer.done.replayed:
-                # The last heartbeat may say that the topology is drained, so correct it before the client hears.
+                # The last heartbeat may say that the topology is drained, so send a new one before the answer.
                 self.beat(now)
             return answer
         return None
