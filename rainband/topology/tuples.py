@@ -174,7 +174,10 @@ class Tuple:
 
     @property
     def time(self) -> float:
-        """The event time in seconds since 1970: from the spout's `event_time`, or else the time when it was emitted."""
+        """The event time in seconds since 1970, from the spout's `event_time`.
+
+        Without one, it is the time of the emit if a window, a join or a timer follows, and otherwise the current time.
+        """
         wall = self._source.wall
         return 0.0 if wall is None else wall()
 
