@@ -26,7 +26,7 @@ from rainband.topology.tuples import CLOSED, Source, Tuple
 from rainband.watermarks.progress import AHEAD_MAX_S, BEGINNING, SpoutProgress
 from rainband.worker.flow.outputs import OutputStream
 from rainband.worker.flow.run_queue import Cause
-from rainband.worker.flow.spout_turns import Turn, position_of_time, time_of
+from rainband.worker.flow.spout_turns import EmitClock, Turn, position_of_time, time_of
 from rainband.worker.flow.targets import Target
 from rainband.worker.flow.task_runner import RowTaker
 from rainband.worker.flow.task_setup import TaskSetup
@@ -485,6 +485,7 @@ class SpoutEmitter(Emitter):
         self.progress = progress or SpoutProgress(0.0)
         self.wall = wall
         self.last_wall = BEGINNING
+        self.emit_clock = EmitClock(setup.clock, self.progress.idle_s, BEGINNING if wall is None else wall())
         self.ignores_future = ignores_future
         self.by_turn = by_turn  # in a topology with state, all emits of a turn share one tree: see `Turn`
         self.turn: Turn | None = None
@@ -613,6 +614,8 @@ class SpoutEmitter(Emitter):
         if type(given) is not float or not -inf < given <= self.last_wall:
             self.last_wall = self.wall()
             if self.given_time is None:
+                if self.event_time is None:
+                    self.last_wall = self.emit_clock.read(self.last_wall, self.run_queue.now)
                 given = time_of(self.component, self.event_time, row, out.source, self.last_wall)
             if given is None:  # so the row must not move the watermark
                 return (*row, self.progress.latest(self.last_wall))
@@ -636,6 +639,8 @@ class SpoutEmitter(Emitter):
         """
         assert self.wall is not None
         out, turn, wall = self.plain_output("default"), self.turn or self.begin_turn(), self.wall()
+        if times is None:
+            wall = self.emit_clock.read(wall, self.run_queue.now)
         index: i64 = start
         newest, earlier, disorder_s = BEGINNING, self.progress.newest(partition), 0.0
         latest = wall + AHEAD_MAX_S if self.ignores_future else inf

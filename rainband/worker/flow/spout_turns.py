@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from math import isfinite
+from collections.abc import Callable
+from math import inf, isfinite
 
 from rainband.acker.tree import Tree
 from rainband.errors import ValueRefused
@@ -23,6 +24,41 @@ class Turn:
         self.watermark = watermark
         self.collected_s = 0.0
         self.message_ids: list[object] = []
+
+
+class EmitClock:
+    """The time of rows that have none of their own: the wall clock, except that it never goes back.
+
+    After the wall clock was set back, it waits for it to catch up. It moves only during a silence of more than
+    `idle_s`, because watermarks do so too.
+    """
+
+    def __init__(self, monotonic: Callable[[], float], idle_s: float, wall: float) -> None:
+        self.monotonic = monotonic
+        self.idle_s = idle_s
+        self.time = -inf
+        self.pass_at = -inf
+        self.read_at = monotonic()
+        self.silent_from = wall  # no watermark exceeds this plus the time since `read_at`
+
+    def read(self, wall: float, pass_at: float) -> float:
+        """Return the time of a row. `pass_at` identifies the worker's pass, in which silence is measured once."""
+        if wall > self.time:
+            self.time = wall
+        if pass_at != self.pass_at:
+            now = self.monotonic()
+            if now - self.read_at >= self.idle_s:
+                self.time = max(self.time, now + (self.silent_from - self.read_at))
+            self.pass_at = pass_at
+            self.read_at = now
+            self.silent_from = max(wall, self.time - self.idle_s)
+        return self.time
+
+    def resume(self, watermark: float) -> None:
+        """Give no row a time before this restored watermark."""
+        if isfinite(watermark):
+            self.time = max(self.time, watermark)
+            self.silent_from = max(self.silent_from, watermark)
 
 
 def position_of_time(event_time: object, source: Source) -> int:
