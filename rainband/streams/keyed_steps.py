@@ -69,6 +69,7 @@ class DebounceOperator(Operator):
     def __init__(self, bolt: Any) -> None:
         super().__init__(bolt)
         self.waits = False  # for the watermark, so it needs no lateness
+        self._gives_up_real_timers = True
 
     def receive(self, tup: Tuple) -> None:
         scope = self.scope
@@ -78,21 +79,30 @@ class DebounceOperator(Operator):
         scope.hold(TIMER, tup.time)
 
     def on_timer(self, at: float, name: Any) -> None:
-        scope, tup = self.scope, self.bolt.last
-        del self.bolt.last
-        scope.cancel_real_timer(TIMER)
-        scope.cancel_timer(TIMER)
-        scope.release(TIMER)
-        if tup is not None:  # or a dead-lettered timer is replayed after a newer element was emitted
-            scope.time = tup.time
-            self.bolt.chain.take(tup)
+        self.emit(self.take_waiting())
 
     def on_real_timer(self, at: float, name: Any) -> None:
         self.on_timer(at, name)
 
     def give_up(self, at: float, name: Any) -> dict[str, Any]:
+        """Move the element into its dead letter, because the key's next element would overwrite it."""
+        return {"last": self.take_waiting()}
+
+    def replay(self, at: float, name: Any, state: dict[str, Any]) -> None:
+        self.emit(state.get("last"))
+
+    def take_waiting(self) -> Tuple | None:
+        tup: Tuple | None = self.bolt.last
+        del self.bolt.last
         self.scope.cancel_real_timer(TIMER)
-        return super().give_up(at, name)
+        self.scope.cancel_timer(TIMER)
+        self.scope.release(TIMER)
+        return tup
+
+    def emit(self, tup: Tuple | None) -> None:
+        if tup is not None:  # a dead letter of 0.7.0 has no element, and only sets the timer again
+            self.scope.time = tup.time
+            self.bolt.chain.take(tup)
 
 
 class Debounce(Steps, StatefulBolt, operator=DebounceOperator):

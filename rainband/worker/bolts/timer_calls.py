@@ -126,7 +126,7 @@ class TimerCalls:
             holds.put((timer.key, timer.name), None)
         key = timer.key if isinstance(timer.key, tuple) and not self.call.bare else (timer.key,)
         letter = Letter(self.call.component, "", (), key, reason, retries, timer.time, timer=(timer.key, timer.name))
-        if isinstance(timers, OtherTimers):
+        if isinstance(timers, OtherTimers) and not (state.operator and state.operator._gives_up_real_timers):
             # The numbers of checkpoints start again after a deploy.
             at = BEGINNING if timers is state.waits.checkpoints else timer.at
             letter.timer = timer.key, GivenUp(timers.part, at, timer.name)
