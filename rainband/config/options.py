@@ -173,7 +173,8 @@ def _daemon_options() -> Iterator[Option]:
     yield _whole("nimbus.checkpoints.per.sec", 100, 1, 100_000, rate, scope=DAEMON)
     yield _whole("nimbus.versions.kept", 5, 1, 50, "earlier versions kept per topology, for rollbacks", scope=DAEMON)
     yield Option("supervisor.id", "str", None, "supervisor name; none: use the name in its state directory", DAEMON)
-    yield Option("supervisor.host", "str", "127.0.0.1", "address that the supervisor's workers listen on", DAEMON)
+    text = "address that workers listen on; if unset with a key, the one from which Nimbus is reached"
+    yield Option("supervisor.host", "str", "127.0.0.1", text, DAEMON)
     ports = (6700, 6701, 6702, 6703)
     yield Option("supervisor.slots.ports", "ints", ports, "one port for each slot", DAEMON, "", 1, 65535)
     offered = "resources that the host offers to executors; cpu and memory_mb are detected unless you set them"

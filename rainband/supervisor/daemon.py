@@ -59,6 +59,7 @@ from rainband.supervisor.log_copier import LogCopier
 from rainband.supervisor.log_search import LogSearch
 from rainband.supervisor.memory_left import memory_left
 from rainband.supervisor.nimbus_link import HeartbeatAnswered, HeartbeatUnanswered, NimbusLink, NimbusPush, patience_s
+from rainband.supervisor.own_address import choose_host
 from rainband.supervisor.resources import offered
 from rainband.supervisor.slot import SlotPhase, SlotTimeouts
 from rainband.supervisor.slot_controller import SlotController, worker_reports
@@ -79,13 +80,13 @@ class Supervisor:
     """
 
     def __init__(
-        self, config: Config, disk: SupervisorDisk, slots: Iterable[int], *, stop_workers: bool = False
+        self, config: Config, disk: SupervisorDisk, slots: Iterable[int], host: str, *, stop_workers: bool = False
     ) -> None:
         self.clock = SystemClock()
         self.config = config
         self.disk = disk
         self.stop_workers = stop_workers
-        self.host: str = config["supervisor.host"]
+        self.host = host
         self.keys_file = key_file(config["keys.dir"])
         keys = Keys.load(self.keys_file) if self.keys_file is not None else None
         check_exposure(self.host, keys, insecure=False)
@@ -211,7 +212,7 @@ class Supervisor:
 
         # Neither fails while Nimbus is away, because workers run without it.
         checks = {"/live": lambda: self.clock.now() < self.core.look_at + STALLED_S, "/ready": lambda: self.core.heard}
-        return serve_checks(self.host, port, checks)
+        return serve_checks(self.config["supervisor.host"], port, checks)
 
     def _begin(self) -> None:
         now = self.clock.now()
@@ -521,9 +522,10 @@ def random_id() -> int:
 def run(config: Config, *, slots: int | None = None, stop_workers: bool = False) -> None:
     """Run a supervisor until SIGTERM or SIGINT. `slots` is a number of slots that overrides supervisor.slots.ports."""
     disk = SupervisorDisk(expand_home(config["state.dir"]).resolve(), config["supervisor.id"] or "")
-    chosen = ports.slot_ports(config, disk, slots)
+    host = choose_host(config)
+    chosen = ports.slot_ports(config.layer(config.plain(), {"supervisor.host": host}), disk, slots)
     with ports.claimed(chosen):
-        _run_until_signal(Supervisor(config, disk, chosen, stop_workers=stop_workers))
+        _run_until_signal(Supervisor(config, disk, chosen, host, stop_workers=stop_workers))
 
 
 def _run_until_signal(supervisor: Supervisor) -> None:
