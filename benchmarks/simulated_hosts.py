@@ -8,6 +8,7 @@ import struct
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from ipaddress import IPv4Address
 from math import inf
 
 import msgspec
@@ -39,7 +40,11 @@ decode_response = msgspec.msgpack.Decoder(Response).decode
 def listening_ports(count: int) -> Iterator[tuple[int, ...]]:
     """Ports that all hosts share. Like those of real workers, they accept the connections of Nimbus."""
     with ExitStack() as stack:
-        listeners = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
+        listeners = [stack.enter_context(socket.socket()) for _ in range(count)]
+        for listener in listeners:  # on every loopback address, because each host has its own
+            listener.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, b"lo")
+            listener.bind(("", 0))
+            listener.listen()
         yield tuple([listener.getsockname()[1] for listener in listeners])
 
 
@@ -84,6 +89,7 @@ class Supervisor:
         offered_s: float = 0.0,
     ) -> None:
         self.name = name
+        self.host = str(IPv4Address("127.1.0.1") + int(name.rpartition("-")[2]))
         self.ports = ports
         self.offered_s = offered_s
         self.socket = context.socket(zmq.DEALER)
@@ -109,7 +115,7 @@ class Supervisor:
             beats = tuple([worker.heartbeat(now) for worker in workers])
             known = {one.assignment.topology_id: (one.assignment.epoch, one.assignment.version) for one in workers}
             python = platform.python_version()
-            self._send(SupervisorHeartbeat(self.name, "127.0.0.1", 1, self.ports, beats, known, python))
+            self._send(SupervisorHeartbeat(self.name, self.host, 1, self.ports, beats, known, python))
         part_at = min([worker.due_at for worker in workers], default=inf)
         return min(max(self.beat_at, self.waits_until), max(part_at, self.first_part_at))
 

@@ -36,7 +36,12 @@ def beat(
     return WorkerHeartbeat(topology_id, port, 100, incarnation, version, state, tasks=tasks, **fields)  # type: ignore[arg-type]
 
 
+def host_of(supervisor):
+    """Supervisor "a" is at 127.0.0.1, and each other one has a host of its own."""
+    return "127.0.0.1" if supervisor == "a" else f"{supervisor}.test"
+
+
 def heartbeat(
     supervisor: str = "a", *workers: WorkerHeartbeat, ports: tuple[int, ...] = (6700, 6701), **fields: object
 ) -> SupervisorHeartbeat:
-    return SupervisorHeartbeat(supervisor, "127.0.0.1", 1, ports, workers, **fields)  # type: ignore[arg-type]
+    return SupervisorHeartbeat(supervisor, fields.pop("host", host_of(supervisor)), 1, ports, workers, **fields)  # type: ignore[arg-type]

@@ -264,6 +264,17 @@ class SupervisorRegistry:
                 slots |= pool.slots & entry.slots
         return {slot for slot in slots if slot.supervisor not in closed} - taken
 
+    def one_per_address(self, slots: Iterable[Slot], preferred: Set[Slot]) -> set[Slot]:
+        """Keep one of the slots that share an address, because workers tell each other apart by it."""
+        by_address: dict[tuple[str, int], Slot] = {}
+        for slot in slots:
+            beat = self._newest.get(slot.supervisor)
+            address = slot.supervisor if beat is None else beat.host, slot.port
+            rival = by_address.setdefault(address, slot)
+            if rival is not slot and (slot not in preferred, slot) < (rival not in preferred, rival):
+                by_address[address] = slot
+        return set(by_address.values())
+
     def held(self, topology_ids: Container[str]) -> set[Slot]:
         """The slots where workers of these topologies run, according to their supervisors."""
         return {

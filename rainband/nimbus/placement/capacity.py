@@ -80,8 +80,8 @@ class Capacity:
         found = {slot for slot in found if slot.supervisor not in self.drained or slot in entry.slots}
         if (avoided := self.registry.avoided_by(entry.name)) and not _is_deploy(running, entry):
             # A host that may have been repaired is better than none.
-            return {slot for slot in found if slot.supervisor not in avoided or slot in running.slots} or found
-        return found
+            found = {slot for slot in found if slot.supervisor not in avoided or slot in running.slots} or found
+        return self.registry.one_per_address(found, preferred=running.slots | entry.slots)
 
     def schedule(self, entry: TopologyEntry, *, rebalance: bool) -> Schedule:
         """A rebalance leaves drained supervisors, unless there is no room elsewhere."""

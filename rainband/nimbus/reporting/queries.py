@@ -16,7 +16,7 @@ from rainband.nimbus.checkpointing.lineage import suspect_tables
 from rainband.nimbus.checkpointing.manifests import Manifests
 from rainband.nimbus.deploys.lifecycle import Phase
 from rainband.nimbus.hosts.bad_hosts import avoided_hosts
-from rainband.nimbus.hosts.broken_links import broken_links
+from rainband.nimbus.hosts.broken_links import broken_links, shared_addresses
 from rainband.nimbus.reporting import views
 from rainband.nimbus.reporting.plan_traits import terms_of
 from rainband.nimbus.topologies import KnownTopologies, KnownTopology
@@ -144,6 +144,7 @@ class Queries:
             overdue_s = 0.0 if entry.row.on_hold else checkpoint_overdue_s(statistics, checkpoints)
         error, terms = self._write_error(known), terms_of(entry.plan)
         unsaved = [*self._backups.findings(entry, now, wall), *self._manifests.findings(entry), *suspect_tables(entry)]
+        unsaved += shared_addresses(known, self._registry)
         unsaved += [*broken_links(known, now), *avoided_hosts(self._registry, entry.name, now)]
         lately = known.statistics.lately(now, wall, entry.row)
         return with_health(statistics, lately, entry.plan.has_state, overdue_s, error, terms, unsaved)

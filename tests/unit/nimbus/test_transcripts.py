@@ -19,7 +19,7 @@ from pathlib import Path
 
 import pytest
 
-from kit.clusters import WALL, word_count
+from kit.clusters import WALL, host_of, word_count
 from rainband.cluster.blobs import MemoryBlobs
 from rainband.cluster.memory_store import MemoryStore
 from rainband.nimbus.core import NimbusCore
@@ -113,7 +113,7 @@ class Story:
         )
         versions = {topology_id: (a.epoch, a.version) for topology_id, a in known.items()}
         ports, stopping = self.ports[supervisor], verb == "stopping"
-        beat = SupervisorHeartbeat(supervisor, "127.0.0.1", 1, ports, workers, versions, stopping=stopping)
+        beat = SupervisorHeartbeat(supervisor, host_of(supervisor), 1, ports, workers, versions, stopping=stopping)
         answer = self.nimbus.handle(beat, now, WALL)
         if not isinstance(answer, HeartbeatReply):
             return [show(answer)]

@@ -55,7 +55,7 @@ def test_what_happens_without_a_command_is_told_too() -> None:
     nimbus.handle(Submit("wc", word_count("wc", 2).encode()), 9.0, WALL)
     assert nimbus.news.take() == [
         "supervisor a at 127.0.0.1 has joined with 1 slot",
-        "supervisor b at 127.0.0.1 has joined with 2 slots",
+        "supervisor b at b.test has joined with 2 slots",
     ]
     for now in (19.0, 29.0):
         nimbus.handle(heartbeat("b", ports=(6700, 6701)), now, WALL)
