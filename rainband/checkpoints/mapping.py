@@ -82,6 +82,20 @@ class StateMapping:
         return {name for name, tasks in self.new.tasks.items() if old_sizes.get(name) != len(tasks)}
 
     @cached_property
+    def rerouted(self) -> set[str]:
+        """The steps with parallelism="source" in which the rows of a partition may now go to another task.
+
+        That spreads to the connected ones, because the waiting rows of all of them must stay on one path.
+        """
+        followers = {name: step for name, step in self.new.components.items() if step.follows_source}
+        had_followed = {self.component(name) for name, old in self.old.components.items() if old.follows_source}
+        links = [{name, source.component} for name, step in followers.items() for source in step.inputs]
+        changed = list(self.resized | (followers.keys() - had_followed))
+        for name in changed:  # which grows
+            changed += {other for link in links if name in link for other in link}.difference(changed)
+        return followers.keys() & changed
+
+    @cached_property
     def new_columns(self) -> NewColumns:
         return NewColumns(self.new, {self.component(name): old for name, old in self.old.components.items()})
 

@@ -16,7 +16,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec import structs
 
-from rainband.metrics.terms import USUAL_TERMS, ComponentTerms, Terms
+from rainband.metrics.terms import USUAL_TERMS, ComponentTerms, SourceTerms, Terms
 from rainband.records.health import Hint, see
 from rainband.records.placement import TopologyStatus
 from rainband.records.statistics import (
@@ -269,12 +269,19 @@ def _cure(
 ) -> str:
     """How to let more calls of a component run at the same time."""
     concurrency = tasks[0].concurrency
+    idle = [load.loop - load.cpu - load.starved for load in loads]
+    is_io_bound = bool(idle) and sum(idle) / len(idle) >= WAITS
+    if known.in_order is not None:
+        if concurrency > 1:
+            first = f"Raise its max_in_flight, which is {concurrency}."
+        else:
+            first = "Its calls are I/O-bound: make them async." if is_io_bound else _full_machine(loads)
+        return f"{first} {_scale_in_order(statistics, known.in_order, needs_workers=not concurrency)}".lstrip()
     if concurrency > 1:
         return f"Raise its max_in_flight, which is {concurrency}{', or give it more tasks' if known.divides else ''}."
     if concurrency == 1:
         return "Give it more tasks: each has its own thread." if known.divides else UNDIVIDED
-    idle = [load.loop - load.cpu - load.starved for load in loads]
-    if idle and sum(idle) / len(idle) >= WAITS:
+    if is_io_bound:
         if statistics.components[tasks[0].component].state is not None:  # it makes one call at a time
             return "Its calls are I/O-bound: move the I/O to a separate async or blocking bolt."
         more = " and give it more tasks" if known.divides else ""
@@ -282,6 +289,27 @@ def _cure(
     if not known.divides and len(tasks) <= statistics.workers_wanted:
         return _full_machine(loads) or UNDIVIDED
     return _more_workers(statistics, loads, tasks[0].component, len(tasks), known.most_tasks)
+
+
+def _scale_in_order(statistics: Statistics, known: SourceTerms, needs_workers: bool) -> str:
+    """How to give a step more tasks without losing the order of its rows."""
+    if not known.source:
+        return "It has one task to keep the order. Make it faster, or call it after key_by, which keeps it per key."
+    source = f"the source `{known.source}`, which has {known.tasks}"
+    workers = statistics.workers_wanted
+    if known.steps:
+        option = f'parallelism="source" to {listed([f"`{name}`" for name in known.steps])}'
+        cure = f"For one task per task of {source}, pass {option}."
+        if known.tasks == 1:
+            cure += " Also raise the parallelism of that source, if it can split its input."
+        return f"`{known.steps[-1]}` has one task to keep the order. {cure}"
+    command = f"rainband rebalance {statistics.name}"
+    if needs_workers and known.tasks > workers:
+        return f"Spread it over more workers: {command} -n {workers + 1}"
+    if needs_workers and known.tasks == workers:
+        command += f" -n {workers + 1}"
+    command += f" -e {known.source}={known.tasks + 1}"
+    return f"To keep the order, add tasks to {source}, if it can split its input: {command}"
 
 
 def _more_workers(statistics: Statistics, loads: Sequence[WorkerLoad], name: str, tasks: int, most_tasks: int) -> str:
@@ -311,6 +339,9 @@ def _few_workers(
     tasks = max(component.tasks for component in statistics.components.values())
     name = next(iter(parts))
     cure = _more_workers(statistics, loads, name, max(tasks, len(statistics.components)), terms.of(name).most_tasks)
+    ordered = next(filter(None, [terms.of(busy).in_order for busy in parts]), None)
+    if ordered is not None and ordered.source:
+        cure = _full_machine(loads) or _scale_in_order(statistics, ordered, needs_workers=True)
     return Diagnosis(Cause.FEW_WORKERS, f"{full} saturated, and no single bolt is the cause: {shares}.", cure)
 
 

@@ -8,6 +8,18 @@ from dataclasses import dataclass, field
 
 
 @dataclass(frozen=True, slots=True)
+class SourceTerms:
+    """The `source` with whose `tasks` a step can scale in order, once the `steps` have parallelism="source".
+
+    There is no source if the step comes after state.
+    """
+
+    source: str = ""
+    tasks: int = 0
+    steps: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
 class ComponentTerms:
     """`below` are the components that its tuples can reach. It `waits` if it has windows, timers or ordered input.
 
@@ -23,6 +35,7 @@ class ComponentTerms:
     most_tasks: int = sys.maxsize  # that a rebalance accepts
     batch_s: float = 0.0
     shuffles_to: tuple[str, ...] = ()
+    in_order: SourceTerms | None = None  # if more tasks of its own would lose the order of its rows
 
 
 @dataclass(frozen=True, slots=True)

@@ -115,6 +115,7 @@ class CheckpointPart(Record, frozen=True):
     pace_s: float = 0.0  # the shortest time between checkpoints that its worker can afford. 0: it keeps the interval
     # The same with `topology.state.url`. Release 0.4.0 must not see it, as it would confirm ahead of the manifest.
     shared_pace_s: float = 0.0
+    awaited_steps: tuple[str, ...] = ()  # their sources wait for their rows: see worker/checkpointing/source_hold.py
 
     @property
     def has_groups(self) -> bool:

@@ -33,7 +33,7 @@ from rainband.streams.operators import TRUNCATIONS
 from rainband.streams.ordering import Ordering
 from rainband.streams.split_steps import ForwardGrouping, warnings_of_copies
 from rainband.streams.stateful import Lookup
-from rainband.streams.steps import Address, Read, Resources, Shape, Step, Write, reads_above, unused
+from rainband.streams.steps import SOURCE, Address, Read, Resources, Shape, Step, Write, reads_above, unused
 from rainband.streams.stream import Stream
 from rainband.streams.traits import MAPS
 from rainband.streams.writing import automatic_name, is_same_destination
@@ -336,7 +336,7 @@ class StreamBuilder(TopologyBuilder):
         """Use another builder, so that more steps can follow, as in a notebook."""
         fields = {one.id: {name: stream.fields for name, stream in one.streams.items()} for one in components}
         subscribed = [(each.source, each.stream) for one in components for each in one.subscriptions]
-        assembly = Assembly(steps, fields, subscribed, Ordering(steps, feeding_state(components)))
+        assembly = Assembly(steps, fields, subscribed, Ordering(steps, feeding_state(components)), self.spout_names())
         bolts = list(assembly.bolts())
         components = [with_split_off(one, assembly) for one in components] if assembly.split_off else components
         spouts = {one.id: one.snapshot.original for one in components if one.kind == "spout"}
@@ -354,7 +354,10 @@ class StreamBuilder(TopologyBuilder):
             for warning in warnings_of_copies(by_name[keyed], by_name[name], name):
                 builder.warn(warning)
         for made in bolts:
-            parallelism = self._parallelism if made.parallelism is None else made.parallelism
+            follows_source = made.parallelism == SOURCE  # the plan gives it its tasks
+            parallelism: Any = 1 if follows_source else made.parallelism
+            if parallelism is None:
+                parallelism = self._parallelism
             builder._step_site = made.site
             inputs = builder.set_bolt(
                 made.name, made.bolt, parallelism, config=made.config, rate=made.rate, cost=made.cost,
@@ -364,7 +367,7 @@ class StreamBuilder(TopologyBuilder):
             for component, stream in made.inputs:
                 if stream == TRUNCATIONS and isinstance(made.bolt, Lookup):
                     inputs.all_grouping(component, stream=stream)
-                elif made.is_split_off:
+                elif made.is_split_off or follows_source:
                     inputs.custom_grouping(component, ForwardGrouping(), stream=stream)
                 elif made.key:
                     inputs.fields_grouping(component, made.key, stream=stream)
@@ -376,6 +379,7 @@ class StreamBuilder(TopologyBuilder):
                 else:
                     inputs.shuffle_grouping(component, stream=stream)
             added = replace(builder._components[-1], lacks_key=lacks_key)
+            added = replace(added, follows_source=follows_source, feeds_order=made.feeds_order)
             type_name = made.title or added.type_name
             builder._components[-1] = replace(added, site=made.site, type_name=type_name, keyed_by=made.keyed_by)
         return builder.create_topology()

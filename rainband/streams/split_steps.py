@@ -25,10 +25,11 @@ NOT_SENDABLE = (
 
 
 class ForwardGrouping(CustomGrouping):
-    """Each keyed task sends all its results to one task, so they stay in order however many tasks there are."""
+    """Each task sends all its results to one task, so they stay in order however many tasks there are."""
 
     def prepare(self, context: TopologyContext, tasks: Sequence[int]) -> None:
-        self.chosen = [tasks[context.task_index % len(tasks)]]
+        self._forwards_to = context.task_index % len(tasks)
+        self.chosen = [tasks[self._forwards_to]]
 
     def choose_tasks(self, values: tuple[Any, ...]) -> list[int]:
         return self.chosen

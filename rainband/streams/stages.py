@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from rainband import StatefulBolt
 from rainband.streams.functions import name_of
-from rainband.streams.steps import Head, Read, Step, Write, unused
+from rainband.streams.steps import Head, Parallelism, Read, Step, Write, unused
 from rainband.topology.retry_policy import ERROR_LISTS
 
 NAME_LENGTH_MAX = 60
@@ -31,7 +31,7 @@ class Stage:
         return self.steps[0]
 
     @property
-    def parallelism(self) -> int | None:
+    def parallelism(self) -> Parallelism | None:
         return next((step.parallelism for step in self.steps if step.parallelism is not None), None)
 
     @property

@@ -17,7 +17,7 @@ from rainband.streams.functions import argument_type, function_of, needs_loop, r
 from rainband.streams.hints import KEYED, code_for, no_such_step
 from rainband.streams.keyed import KeyedStream, WindowedStream, no_key
 from rainband.streams.sides import Latest, SideOptions, step_with_side
-from rainband.streams.steps import Address, BatchOptions, Calls, Head, Options, Read, Shape, Step, Write
+from rainband.streams.steps import SOURCE, Address, BatchOptions, Calls, Head, Options, Read, Shape, Step, Write
 from rainband.streams.traits import BRANCHES, CONSUMES, MAPS, PASSES_ON, Order, Traits
 from rainband.tables.cache import CACHE_ROWS, CACHE_S
 from rainband.topology.inspection import is_async
@@ -46,7 +46,8 @@ class Stream(Generic[T]):
     A function may be `async`, or an object with `__call__` and `prepare(context)`. Each step accepts `name` and
     `parallelism`, as well as `max_in_flight` and `blocking`, which work as for a Bolt. With `side=Latest(...)`, the
     function passed to `map`, `flat_map`, `filter` or `map_batches` receives the newest element of another stream as its
-    second argument.
+    second argument. With `parallelism="source"`, a stateless step gets one task for each task of its source, and keeps
+    that task's order.
 
     When calling a service, `rate` limits the calls per second across all tasks of the step, with each call weighted by
     `cost(element)`. `keep_answers` is a directory in which up to `keep_mb` of results are cached for replays.
@@ -309,11 +310,13 @@ class Stream(Generic[T]):
     def _write(
         self, name: str, target: Bolt, fields: Sequence[str], key: Sequence[str], delivery: str | None, options: Any
     ) -> None:
-        if isinstance(target, Sink) and options.get("parallelism", 1) > 1:
+        if isinstance(target, Sink) and options.get("parallelism", 1) != 1:
             key = key or target.key
         elif isinstance(target, StatefulBolt) and "key" in (fields or self.shape.fields):
             key = key or ["key"]
         steps = self._as_rows(bool(fields)).steps
+        if options.get("parallelism") == SOURCE and steps != self.steps:
+            steps[0].parallelism = SOURCE
         # Before a sink, a keyed bolt must see the rows, to report their order: see worker/failures/overtaking.py.
         is_stateful = isinstance(target, StatefulBolt) and not isinstance(target, Sink)
         options = {**options, "traits": replace(CONSUMES, order=Order.NEEDED) if is_stateful else CONSUMES}

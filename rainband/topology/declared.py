@@ -66,6 +66,8 @@ class DeclaredComponent:
     ordered: bool = True
     exactly_once_reason: str = ""
     lacks_key: bool = False  # a StatefulBolt that a stream feeds without a key, so that it is grouped globally
+    follows_source: bool = False
+    feeds_order: bool = False
 
 
 @dataclass(frozen=True)

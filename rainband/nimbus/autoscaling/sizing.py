@@ -17,6 +17,7 @@ from rainband.nimbus.autoscaling.demand import Demand, busy_workers, demand_betw
 from rainband.nimbus.deploys.rescaling import most_tasks
 from rainband.nimbus.reporting.event_log import count_of
 from rainband.records.statistics import Cause, Statistics
+from rainband.topology.following import is_single_for_order
 from rainband.topology.plan import ComponentPlan, Plan
 
 LOOKS = 4  # per window
@@ -95,7 +96,10 @@ def grown(plan: Plan, first: Statistics, now: Statistics, most: int) -> Resize |
     for name, busy in demand.busy.items():
         room = task_limits(plan, plan.components[name])[1]
         if busy >= FULL * room:
-            return Stay("undivided", f"`{name}` is {percent(min(1.0, busy / room))} busy, and cannot have more tasks")
+            reason = f"`{name}` is {percent(min(1.0, busy / room))} busy, and cannot have more tasks"
+            if is_single_for_order(plan, plan.components[name]):
+                reason += " without losing the order of its rows"
+            return Stay("undivided", reason)
         if demand.work[name] > room:  # the others will get no more rows than this one lets through
             demand = demand.part(room / demand.work[name])
     workers = now.workers_wanted
@@ -174,6 +178,8 @@ def task_limits(plan: Plan, component: ComponentPlan) -> tuple[int, int]:
     kinds = {source.kind for source in component.inputs}
     if component.kind != "bolt" or component.sink_key is not None or kinds & {GLOBAL, DIRECT, CUSTOM} or kinds == {ALL}:
         return component.tasks, component.tasks
+    if is_single_for_order(plan, component):
+        return 1, 1
     most = max(component.tasks, most_tasks(plan, component))
     if component.key_fields or not feeds_keyed_sink(plan, component.id):
         return 1, most

@@ -16,6 +16,7 @@ from rainband.config.settings import check_value, validated
 from rainband.errors import InvalidTopology, RainbandError, Refused, UsageError, VersionMismatch, did_you_mean
 from rainband.nimbus.entries import Reshape, TopologyEntry
 from rainband.records.heartbeats import SupervisorHeartbeat
+from rainband.topology.following import resize_followers, spouts_above
 from rainband.topology.plan import PARALLELISM_MAX, ComponentPlan, Plan
 from rainband.topology.streams import NAME_RULE, is_name
 
@@ -191,6 +192,12 @@ def check_reshape(plan: Plan, workers: int | None, parallelism: Mapping[str, int
             raise UsageError(f"{name} cannot have {executors} executors", "It needs at least 1")
         if executors > max(component.tasks, PARALLELISM_MAX):
             raise Refused(f"{name} cannot have {executors} executors", f"Use at most {PARALLELISM_MAX:,}")
+    of_spouts = {name: count for name, count in parallelism.items() if plan.components[name].kind == "spout"}
+    resized = apply_reshape(plan, Reshape(None, of_spouts)).components
+    for name, executors in parallelism.items():
+        if resized[name].follows_source and executors > resized[name].tasks:
+            problem = f'{name} cannot have {executors} tasks: with parallelism="source", it has as many as its source'
+            raise Refused(problem, f"Rescale the source instead: -e {spouts_above(plan, name)[0]}={executors}")
     return Reshape(workers, dict(parallelism))
 
 
@@ -202,6 +209,9 @@ def apply_reshape(plan: Plan, reshape: Reshape, tasks: Mapping[str, int] = {}) -
         if (count := max(executors, tasks.get(name, component.tasks))) != component.tasks:
             component = component.with_tasks(count)
         components[name] = component
+    components = resize_followers(components, changed=reshape.parallelism)
+    for name, executors in reshape.parallelism.items():  # also of a step whose source has changed too
+        components[name] = msgspec.structs.replace(components[name], executors=executors)
     config = plan.config if reshape.workers is None else {**plan.config, "topology.workers": reshape.workers}
     return msgspec.structs.replace(plan, components=components, config=config)
 

@@ -6,8 +6,9 @@ from typing import Any, cast
 
 from rainband.config.options import DEFAULTS
 from rainband.groupings.specs import ALL, GLOBAL, SPREADING_KINDS
-from rainband.metrics.terms import ComponentTerms, Terms
+from rainband.metrics.terms import ComponentTerms, SourceTerms, Terms
 from rainband.nimbus.deploys.rescaling import keeps_keys_together, most_tasks
+from rainband.topology.following import components_above, is_single_for_order
 from rainband.topology.plan import ComponentPlan, Plan
 
 BATCH_TIMEOUT = "topology.batch.timeout.ms"
@@ -25,13 +26,14 @@ def terms_of(plan: Plan) -> Terms:
         name: ComponentTerms(
             below=plan.downstream(name),
             is_sink=component.sink_key is not None,
-            is_step=is_step(component),
+            is_step=component.is_step,
             waits=component.waits,
             combines=any(source.skips_updates for source in component.inputs),
             divides=is_spread(component) and component.executors < tasks_allowed(plan, component),
             most_tasks=tasks_allowed(plan, component),
             batch_s=cast(float, (config | component.config)[BATCH_TIMEOUT]) / 1000,
             shuffles_to=tuple(shuffled.get(name, ())),
+            in_order=source_terms_of(plan, component),
         )
         for name, component in plan.components.items()
     }
@@ -40,9 +42,17 @@ def terms_of(plan: Plan) -> Terms:
     return Terms(components, timeout_s, times_out, plan.has_state, interval_s)
 
 
-def is_step(component: ComponentPlan) -> bool:
-    """Whether it runs steps of a stream. Such a bolt has a title, as in `map(parse)`, instead of `module:Class`."""
-    return bool(component.type_name) and ":" not in component.type_name.partition("(")[0]
+def source_terms_of(plan: Plan, step: ComponentPlan) -> SourceTerms | None:
+    """How a step could scale with its source. None unless it does so, or has a single task to keep the order."""
+    if not (step.follows_source or is_single_for_order(plan, step)):
+        return None
+    above = components_above(plan, step.id)
+    bolts = [bolt for bolt in [*above, step] if bolt.kind != "spout" and not bolt.follows_source]
+    spouts = [spout for spout in above if spout.kind == "spout"]
+    if not spouts or not all(bolt.is_step and not bolt.stateful for bolt in bolts):
+        return SourceTerms()
+    source = max(spouts, key=lambda spout: spout.tasks)
+    return SourceTerms(source.id, source.tasks, tuple([bolt.id for bolt in bolts]))
 
 
 def is_spread(component: ComponentPlan) -> bool:

@@ -297,7 +297,7 @@ class Redistribution:
         component, stream = self.new.stream_names[found[0]]
         for source in self.new.components[name].inputs:
             if (source.component, source.stream) == (component, stream):
-                if source.kind == GLOBAL:
+                if source.kind == GLOBAL or name in self.mapping.rerouted:  # see source_hold.py
                     return tasks[:1]
                 if source.kind == ALL and len(tasks) != len(self.old.tasks[before]):
                     return tasks if index == 0 else []
