@@ -41,38 +41,55 @@ class Position(msgspec.Struct, frozen=True):
 
 def next_lines(path: Path, position: Position) -> tuple[bytes, Position]:
     """Some whole lines after `position`, and the position after them. Raises OSError."""
+    # Read first, so that a rotation that empties the log before or during the read is seen below.
+    lines, after, is_intact = _read(path, position, is_complete=False)
     old = Path(f"{path}.1")
     if old.exists():
         copy = old.stat()
         # Until the copy is complete, the log is at least as long.
         if copy.st_mtime_ns != position.rotated_ns and copy.st_size > path.stat().st_size:
-            lines, after = _read(old, position, is_complete=True)
-            if lines:
-                return lines, after
-            position = Position(rotated_ns=copy.st_mtime_ns)
-    return _read(path, position, is_complete=False)
+            lines, after, is_intact = _read(old, position, is_complete=True)
+            if not lines:
+                return next_lines(path, Position(rotated_ns=copy.st_mtime_ns))
+    if not is_intact:
+        log.warning("the output may lack lines of %s: what was overwritten before it was read is skipped", path)
+    return lines, after
 
 
-def _read(path: Path, position: Position, is_complete: bool) -> tuple[bytes, Position]:
+def all_lines(path: Path) -> tuple[bytes, Position]:
+    """The whole lines since the last rotation, and the position after them. Raises OSError."""
+    rotated_ns = _last_rotation_ns(path)
+    data = path.read_bytes()
+    lines = data[: data.rfind(b"\n") + 1]
+    return lines, Position(len(lines), zlib.crc32(lines[-CHECKED_BYTES:]), rotated_ns)
+
+
+def _read(path: Path, position: Position, is_complete: bool) -> tuple[bytes, Position, bool]:
+    """Return lines, the position after them, and whether `position` was found. If not, they are the first lines."""
     offset = position.offset
     with path.open("rb") as file:
         file.seek(max(0, offset - CHECKED_BYTES))
         before = file.read(min(offset, CHECKED_BYTES))
-        if zlib.crc32(before) != position.checksum:
-            log.warning("the output may lack lines of %s, which was overwritten before they were copied", path)
+        is_intact = zlib.crc32(before) == position.checksum
+        if not is_intact:
             offset, before = file.seek(0), b""
         lines = file.read(READ_BYTES) + file.readline(LINE_BYTES_MAX)
     if not is_complete and len(lines) < LINE_BYTES_MAX:
         lines = lines[: lines.rfind(b"\n") + 1]
-    return lines, Position(offset + len(lines), zlib.crc32((before + lines)[-CHECKED_BYTES:]), position.rotated_ns)
+    checksum = zlib.crc32((before + lines)[-CHECKED_BYTES:])
+    return lines, Position(offset + len(lines), checksum, position.rotated_ns), is_intact
+
+
+def _last_rotation_ns(path: Path) -> int:
+    old = Path(f"{path}.1")
+    return old.stat().st_mtime_ns if old.exists() else 0
 
 
 def _end_of(path: Path) -> Position:
-    old = Path(f"{path}.1")
     with path.open("rb") as file:
         file.seek(max(0, file.seek(0, os.SEEK_END) - CHECKED_BYTES))
         checksum = zlib.crc32(file.read(CHECKED_BYTES))
-        return Position(file.tell(), checksum, old.stat().st_mtime_ns if old.exists() else 0)
+        return Position(file.tell(), checksum, _last_rotation_ns(path))
 
 
 class LogCopier:

@@ -56,6 +56,34 @@ def test_tail_starts_anew_when_the_file_was_turned_over(tmp_path: Path) -> None:
     assert list(tail.read()) == ["a new and longer line"]
 
 
+def rotate(path: Path) -> None:
+    """Copy and truncate, as a worker does."""
+    Path(f"{path}.1").write_bytes(path.read_bytes())
+    path.write_text("")
+
+
+def test_tail_reads_the_rest_of_a_rotated_file_first(tmp_path: Path) -> None:
+    path = write(tmp_path / "t/worker-1.log", "seen\n")
+    tail = Tail(path)
+    tail.last(0)
+    unread = [f"line {number}" for number in range(40_000)]
+    write(path, "\n".join([*unread, ""]))
+    rotate(path)
+    write(path, "after\n")
+    assert [line for lines in iter(tail.read, []) for line in lines] == [*unread, "after"]
+
+
+def test_tail_reports_lines_that_a_second_rotation_has_overwritten(tmp_path: Path, caplog) -> None:
+    path = write(tmp_path / "t/worker-1.log", "seen\n")
+    tail = Tail(path)
+    tail.last(0)
+    for text in "lost\n", "kept\n":
+        write(path, text)
+        rotate(path)
+    assert tail.read() == ["kept"]
+    assert "skipped" in caplog.text
+
+
 def test_a_file_that_went_away_is_no_error(tmp_path: Path) -> None:
     assert Tail(tmp_path / "gone.log").last(3) == []
 
