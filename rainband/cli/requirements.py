@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import site
 import sys
@@ -16,6 +17,7 @@ from rainband.cli.output import print_note
 from rainband.errors import Refused, UsageError
 
 if TYPE_CHECKING:
+    from rainband.packaging.locks import Lock
     from rainband.topology.graph import Topology
 
 NONE = "none"
@@ -91,7 +93,7 @@ def list_requirements(
 
 
 def _add_file(listed: ListedRequirements, file: Path, script: Path, warn: Callable[[str], None]) -> None:
-    """Add the packages of one file. Those of a project come from its lock, if that is current."""
+    """Add the packages of one file. Those of a project come from its lock, if that satisfies them."""
     from rainband.packaging.locks import LOCK, find_lock
     from rainband.packaging.requirements import read_requirements
     from rainband.supervisor.environments import build_wheel, export_lock, is_for_this_host
@@ -112,9 +114,8 @@ def _add_file(listed: ListedRequirements, file: Path, script: Path, warn: Callab
             warn(f"{file} has no {LOCK}, {untested}")
         listed.lines += lines
         return
-    try:
-        export = export_lock(lock.project, check=True)
-    except Refused:
+    export = _export_if_satisfying(lock)
+    if export is None:
         if file.name != LOCK:
             warn(f"{lock.file} is out of date, or uv cannot check it, {untested}")
             listed.lines += read_requirements(file)
@@ -125,6 +126,29 @@ def _add_file(listed: ListedRequirements, file: Path, script: Path, warn: Callab
     lines, local_packages = lock.split_export(export)
     listed.lines += lines
     listed.built_wheels += [build_wheel(path) for path, marker in local_packages if is_for_this_host(marker)]
+
+
+def _export_if_satisfying(lock: Lock) -> str | None:
+    """Return the export of a lock, or None if it does not satisfy the dependencies of its project."""
+    from rainband.packaging.locks import parse_export
+    from rainband.packaging.requirements import HASH, package_in
+    from rainband.supervisor.environments import export_lock, is_for_this_host, resolve_project
+
+    with contextlib.suppress(Refused):
+        return export_lock(lock.project, check=True)
+    # uv also calls a lock outdated if it was made with another index, as it is behind a mirror.
+    if registries := lock.list_registries():
+        with contextlib.suppress(Refused):
+            return export_lock(lock.project, check=True, indexes=registries)
+    # Or it objects to something that the job does not need, such as a dependency group or the project's version.
+    with contextlib.suppress(Refused):
+        export = export_lock(lock.project, check=False)
+        pins, local_packages = parse_export(export, lock.root)
+        needed, needed_local = parse_export(resolve_project(lock.project, pins), lock.project)
+        locked = {package_in(pin) for pin in pins if is_for_this_host(HASH.sub("", pin).partition(" ; ")[2])}
+        if locked.issuperset(map(package_in, needed)) and dict(needed_local).keys() <= dict(local_packages).keys():
+            return export
+    return None
 
 
 def install_listed(listed: ListedRequirements) -> list[str]:

@@ -68,6 +68,11 @@ class Lock:
         folders = [package.locate(self.root, "editable", "virtual") for package in self.packages]
         return [folder for folder in folders if folder is not None]
 
+    def list_registries(self) -> list[str]:
+        """Return the URLs of the indexes from which the packages were locked."""
+        registries = {str(package.source.get("registry")) for package in self.packages}
+        return sorted(url for url in registries if "://" in url)
+
     def split_export(self, export: str) -> tuple[list[str], list[tuple[Path, str]]]:
         """Return the requirement lines in the output of `uv export`, and each local package with its marker."""
         needed = self._find_needed()
@@ -76,14 +81,8 @@ class Lock:
             for package in self.packages
             if package.name == "rainband"
         ]
-        pins = []
-        local_packages = []
-        for line in split_lines(export):
-            if local := LOCAL.fullmatch(line):
-                path = unquote(local[1].removeprefix("file://")) if local[1].startswith("file:") else local[1]
-                local_packages.append(((self.root / path).resolve(), local[2] or ""))
-            elif package_in(line) in needed:
-                pins.append(line)
+        pins, local_packages = parse_export(export, self.root)
+        pins = [pin for pin in pins if package_in(pin) in needed]
         lines = [*self._list_indexes(), *tidy_lines(pins, self.file)] if pins else []
         return [*lines, *self._list_exceptions()], [entry for entry in local_packages if entry[0] not in supplied]
 
@@ -124,6 +123,19 @@ class Lock:
             lines += tidy_lines([*uv.index_lines(), *[index.as_line() for index in explicit]], folder / PYPROJECT)
         defaults = [line for line in lines if line.startswith("--index-url")]
         return [line for line in lines if line not in defaults[1:] or line == defaults[0]]
+
+
+def parse_export(export: str, folder: Path) -> tuple[list[str], list[tuple[Path, str]]]:
+    """Return the pins that uv has printed, and each local package with its marker. Paths are relative to `folder`."""
+    pins = []
+    local_packages = []
+    for line in split_lines(export):
+        if local := LOCAL.fullmatch(line):
+            path = unquote(local[1].removeprefix("file://")) if local[1].startswith("file:") else local[1]
+            local_packages.append(((folder / path).resolve(), local[2] or ""))
+        else:
+            pins.append(line)
+    return pins, local_packages
 
 
 def find_lock(file: Path, script: Path) -> Lock | None:

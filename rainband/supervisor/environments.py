@@ -98,10 +98,21 @@ def _check_hashed(pins: Sequence[str], lines: Sequence[str], sources: Sequence[s
         )
 
 
-def export_lock(project: Path, *, check: bool) -> str:
-    """Return what a uv project needs at run time, from its lock. With `check`, an outdated lock raises Refused."""
+def export_lock(project: Path, *, check: bool, indexes: Sequence[str] = ()) -> str:
+    """Return what a uv project needs at run time, from its lock. With `check`, an outdated lock raises Refused.
+
+    The check is offline if there are `indexes`, and accepts them in addition to those that are configured.
+    """
     options = ["--no-default-groups", "--no-emit-project", "--no-header", "--no-annotate"]
+    if indexes:
+        options += ["--offline", *[f"--index={url}" for url in indexes]]
     return _uv(["export", "--locked" if check else "--frozen", *options], (), project)
+
+
+def resolve_project(project: Path, pins: Sequence[str]) -> str:
+    """Return what a uv project needs at run time, without changing any of the `pins`. Raises Refused."""
+    options = ["--constraints=-", "--index-strategy=unsafe-first-match", "--no-header", "--no-annotate"]
+    return _uv(["pip", "compile", "pyproject.toml", *options], pins, project)
 
 
 def is_for_this_host(marker: str) -> bool:

@@ -3,6 +3,7 @@
 import hashlib
 import json
 import os
+import shutil
 import subprocess
 import sys
 import threading
@@ -278,6 +279,53 @@ def served(tmp_path):
         threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
         yield f"http://127.0.0.1:{server.server_port}"
         server.shutdown()
+
+
+def test_a_lock_is_used_behind_a_mirror_unless_it_is_stale(tmp_path, served, monkeypatch):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    make_wheel(tmp_path / "public" / "greeting", "greeting", 1)
+    write_project(project := tmp_path / "shop", "shop", ["greeting"])
+    monkeypatch.setenv("UV_DEFAULT_INDEX", f"{served}/public")
+    lock(project)
+    make_wheel(tmp_path / "mirror" / "greeting", "greeting", 2)
+    monkeypatch.setenv("UV_DEFAULT_INDEX", f"{served}/mirror")
+    with pytest.raises(Refused, match="greeting==1"):  # rather than a version that nobody has tested
+        pin(project / "pyproject.toml")
+    make_wheel(tmp_path / "mirror" / "greeting", "greeting", 1)
+    assert pin(project / "pyproject.toml") == pin(project / "uv.lock") == (["greeting==1"], [])
+
+    write_project(project, "shop", ["greeting>1"])
+    pins, (warning,) = pin(project / "pyproject.toml")
+    assert pins == ["greeting==2"]
+    assert "uv.lock is out of date" in warning
+
+
+@pytest.mark.usefixtures("offline")
+@pytest.mark.parametrize(
+    ("dependency", "is_used"),
+    [("greeting", True), ("greeting>=1", True), ("greeting[loud]", False), ("colors", False)],
+)
+def test_only_what_the_job_needs_decides_whether_a_lock_is_used(tmp_path, dependency, is_used):
+    make_wheel(tmp_path / "wheels", "greeting", 1, ["colors; os_name == 'nt'", "horn; extra == 'loud'"], ["loud"])
+    for name in "colors", "horn":
+        make_wheel(tmp_path / "wheels", name, 1)
+    for name in "checker", "tools":
+        write_project(tmp_path / name, name, [], UV_BUILD)
+        (tmp_path / name / "src" / name).mkdir(parents=True)
+        (tmp_path / name / "src" / name / "__init__.py").touch()
+    sources = 'sources = {checker.path = "checker", tools.path = "tools"}\n'
+    more = f'{LOCAL_INDEX}{sources}[dependency-groups]\ndev = ["checker", "tools"]'
+    write_project(tmp_path, "shop", ["greeting"], more)
+    lock(tmp_path)
+    shutil.rmtree(tmp_path / "checker")
+    write_project(tmp_path, "shop", ["greeting", dependency], more)
+    warnings = []
+    listed = list_requirements("job.py", [str(tmp_path / "pyproject.toml")], None, warnings, submitting=True)
+    assert any(line.startswith("greeting==1") for line in listed.lines) == is_used
+    assert bool(warnings) != is_used
+    write_project(tmp_path, "shop", ["greeting", "tools"], more)
+    with pytest.raises(UsageError, match="needs a current"):
+        pin(tmp_path / "pyproject.toml")
 
 
 def test_a_lock_reaches_an_explicit_index(tmp_path, served):
