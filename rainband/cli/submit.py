@@ -222,6 +222,7 @@ def submit_command(
 
     --if-changed compares the project's files, the arguments, the settings, the requirements as they are written and the
     release of rainband with those of the last submit. If they are the same, the topology stays as operators left it.
+    If that version has never run, the command waits for its workers again, and fails if they do not start.
     """
     from rainband.client.running import crash_loop
     from rainband.client.verification import watch
@@ -278,9 +279,10 @@ def submit_command(
         sent["unchanged"] = not once and fingerprint == last_submission.fingerprint
         if sent["unchanged"]:
             report(f"{topology.name} is unchanged since its last submit, and was left as it is")
+            code = 0 if dry_run else wait_for_first_run(client.topology(topology.name), timeout_s, warn, as_json)
             if as_json:
                 print_json({"name": topology.name, **sent})
-            return 0
+            return code
     had_requirements = running_plan is not None and running_plan.config.get("topology.requirements")
     if had_requirements and not topology.plan.config.get("topology.requirements") and NONE not in requirements:
         warn(
@@ -364,6 +366,16 @@ def submit_command(
     if as_json:
         print_json(document)
     return code
+
+
+def wait_for_first_run(running: Running, timeout_s: float | None, note: Callable[[str], None], as_json: bool) -> int:
+    """Wait for the workers of a version that has never run, so that a retried pipeline fails too. Returns the code."""
+    try:
+        if running.summary().awaits_first_run:
+            wait_for_workers(running, timeout_s, note)
+    except NotReached as error:
+        return print_error(NotReached(f"this version has never run: {error.message}", error.fix), as_json)
+    return 0
 
 
 def follow_start(

@@ -92,6 +92,7 @@ class TopologyRow(Record, frozen=True):
     moved_from: str = ""  # see `Restore`. Only until the first manifest
     deploy: Deploy | None = None  # the one that started this version: see `error_memory.py`
     errors_first_seen: FirstSeen = {}
+    awaits_first_run: bool = False  # see `TopologySummary`
 
 
 @dataclass(frozen=True)

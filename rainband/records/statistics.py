@@ -48,6 +48,8 @@ class TopologySummary(Record, frozen=True, tag="topology"):
     """The resources that all its executors reserve, by name."""
     is_copying: bool = False
     """Whether a rebalance is copying its state, and has not paused the spouts yet."""
+    awaits_first_run: bool = False
+    """Whether the workers of this version have never all been running. It is False after a rollback or a restore."""
 
 
 class Topologies(Record, frozen=True, tag="topologies"):

@@ -11,7 +11,7 @@ from rainband import Client
 from rainband.cli.if_changed import make_fingerprint
 from rainband.cli.requirements import ListedRequirements
 from rainband.streams import StreamBuilder
-from rainband.supervisor.embedded import EmbeddedCluster
+from rainband.supervisor.embedded import EmbeddedCluster, kill_process
 
 JOB = """
 from rainband import State, StatefulBolt, TopologyBuilder
@@ -101,3 +101,20 @@ def test_operators_changes_stay_and_state_is_dropped_once(submit):
     broken = JOB.replace("pass", "raise KeyError('bug')")
     for _ in range(2):  # a version that was rolled back for failing is tried again
         assert "rolled back" in submit(broken, "--verify=20").stderr
+
+
+def test_a_version_that_has_never_run_fails_again(submit, tmp_path):
+    secret = tmp_path / "secret"
+    job = JOB.replace("pass", f"open({str(secret)!r}).close()")
+    assert submit(job, "--timeout=0").returncode == 6
+    again = submit(job, "--timeout=1")
+    assert again.returncode == 6
+    assert "has never run" in again.stderr
+    secret.touch()
+    running = submit.client.topology("shop")
+    (worker,) = running.wait_until(lambda now: now.workers_running == 1, 60).workers
+
+    secret.unlink()
+    kill_process(worker.pid)
+    running.wait_until(lambda now: now.workers_running == 0, 60)
+    assert is_unchanged(submit(job, "--timeout=1"))

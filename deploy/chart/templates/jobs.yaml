@@ -13,7 +13,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation
     helm.sh/hook-output-log-policy: hook-failed
 spec:
-  # A second attempt would find a version that was accepted but cannot start unchanged, and report success.
+  # A second attempt would deploy a version again that --verify has rolled back.
   backoffLimit: 0
   ttlSecondsAfterFinished: 86400
   template: {{- toYaml $pod | nindent 4 }}

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from msgspec import structs
+
 from rainband.checkpoints.mapping import StateMapping
 from rainband.cluster.store import Put
 from rainband.errors import NotUploaded, Refused, TopologyExists
@@ -89,6 +91,8 @@ class Submits:
         row = TopologyRow(request.name, topology_id, number, status, status, wall, token=request.token, start=start)
         if isinstance(request, Restore):
             row = versions.restored(row, request)
+        elif not request.rollback_to:
+            row = structs.replace(row, awaits_first_run=True)
         used = self._used_savepoints
         row = lineage.started(row, plan, request, before, self._topologies.store.cluster_id, used.is_fresh(start))
         self._capacity.check_new(TopologyEntry(row, plan))

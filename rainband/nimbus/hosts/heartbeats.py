@@ -122,6 +122,7 @@ class Heartbeats:
     ) -> None:
         entry, reports = known.entry, known.reports
         own = entry.slots_by_supervisor.get(beat.supervisor, set())
+        starting = [slot for slot in own if not reports.has_started(slot)] if entry.row.awaits_first_run else []
         reported = set()
         topology_id = entry.topology_id
         for worker in beat.workers:
@@ -136,6 +137,9 @@ class Heartbeats:
                     self._checkpoints.add_report(known, slot, worker, now, wall)
         self._topologies.news.rows_lost(entry, reports.take_lost())
         reports.silence(own - reported)
+        if any(map(reports.has_started, starting)) and all(map(reports.has_started, entry.slots)):
+            self._topologies.try_write(known.entry, known.entry.with_row(awaits_first_run=False))
+            entry = known.entry
         reports.observe(entry)
         if (level := reports.end_level) is not None and known.entry is entry:
             self._topologies.try_write(entry, end_of_input.notified(entry, level, self._topologies.epoch))

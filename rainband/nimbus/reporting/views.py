@@ -84,6 +84,7 @@ def summary(
         drained=drained,
         resources=entry.plan.resources_of(entry.plan.executors()),
         is_copying=entry.phase is Phase.COPYING,
+        awaits_first_run=entry.row.awaits_first_run,
     )
 
 

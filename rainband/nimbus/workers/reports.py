@@ -261,6 +261,10 @@ class WorkerReports:
             needed[placement.slot] = max(placement.number, needed.get(placement.slot, 0))
         return sum(is_running(self.beat(slot), number) for slot, number in needed.items())
 
+    def has_started(self, slot: Slot) -> bool:
+        """Whether the slot has a running worker, with any version of the assignment."""
+        return is_running(self.beat(slot), 0)
+
     def write_error(self, entry: TopologyEntry) -> str:
         """Why one of its workers keeps failing to write its state, or ''."""
         beats = filter(None, map(self.beat, sorted(entry.slots)))
