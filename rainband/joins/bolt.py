@@ -26,7 +26,10 @@ class JoinBolt(StatefulBolt, operator=JoinOperator):
     _rights = ListState[tuple[Tuple, bool]]()
 
     def match(self, left: Tuple, right: Tuple, /) -> None:
-        """Called once for each pair of a `left` and a `right` tuple. Emits get the later of their event times."""
+        """Called once for each pair of a `left` and a `right` tuple. Emits get the later of their event times.
+
+        Both tuples are read-only, because checkpoints do not save changes inside them.
+        """
         raise NotImplementedError(f"{type(self).__name__} must define match(self, left, right)")
 
     if TYPE_CHECKING:

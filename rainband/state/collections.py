@@ -6,6 +6,7 @@ A call works on a row through a view (views.py), which keeps the changes of the 
 from __future__ import annotations
 
 from bisect import bisect_left, insort
+from operator import length_hint
 from typing import Any, Final
 
 from rainband.state.list_edits import AFTER_ALL, EditedRows
@@ -80,10 +81,25 @@ class ListTable(Table):
                 self.check_value(value)
 
     def keep(self) -> None:
+        self.log_reads()
         for key, view in self.views.items():
             if view.is_changed:
                 self.store(key, view)
-        self.forget()
+        self.end_views()
+
+    def log_reads(self) -> None:
+        """Tell the logs which items the call has got. A change inside a tuple stays even if the call has failed."""
+        rows = self.edited_rows
+        if rows is None or not rows.has_mutable_tuples:
+            return
+        for key, view in self.views.items():
+            positions, ranges = view.positions_read, view.ranges_read
+            row = rows.find(key) if positions or ranges else None
+            if row is not None and row in rows.logs:
+                for start, end, unreached in ranges:
+                    rows.note_read(row, start, end - length_hint(unreached))
+                for position in positions:
+                    rows.note_read(row, position, position + 1)
 
     def store(self, key: object, view: ListView) -> None:
         row = self.row_for(key)
@@ -125,6 +141,10 @@ class ListTable(Table):
         self.rows.put(row, ABSENT)
 
     def forget(self) -> None:
+        self.log_reads()
+        self.end_views()
+
+    def end_views(self) -> None:
         for view in self.views.values():
             view.end()
         self.views.clear()

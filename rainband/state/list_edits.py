@@ -12,6 +12,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from rainband.state.rows import Row, Rows
+from rainband.state.values import any_shares_tuple
 
 LONG_FROM: Final = 32  # items; a shorter list is as cheap to save whole
 AFTER_ALL: Final = 1 << 60
@@ -97,6 +98,7 @@ class EditedRows(Rows):
         self.logs: dict[Row, EditLog] = {}
         self.saved_logs: list[EditLog] = []  # those in the latest snapshot
         self.lists_numbered = 0
+        self.has_mutable_tuples = False  # a checkpoint has saved an item for which `shares_tuple` is true
         self.rows_unwritten = 0.0  # see `note_written`
 
     def will_edit(self, row: Row, start: int, end: int, items: list[Any]) -> None:
@@ -112,6 +114,19 @@ class EditedRows(Rows):
             log.add(start, end, items)
         else:  # a position from the end would mean another item to a reader
             log.add(0, AFTER_ALL, items)
+        self.drop_long_log(row, log)
+
+    def note_read(self, row: Row, start: int, end: int) -> None:
+        """A call has got these items. If it may have changed tuples in them, they are saved again with the list."""
+        log, items = self.logs.get(row), row.value
+        assert isinstance(items, list)
+        if log is not None and start < log.covered:
+            read = items[start:end]
+            if any_shares_tuple(read):
+                log.add(start, start + len(read), read)
+                self.drop_long_log(row, log)
+
+    def drop_long_log(self, row: Row, log: EditLog) -> None:
         if 2 * log.unsaved_size >= log.covered:  # saving the whole list costs little more
             del self.logs[row]
 
@@ -131,6 +146,8 @@ class EditedRows(Rows):
             self.rows_unwritten += min(1.0, log.covered / log.saved_length)
         log.log_dropped()
         log.edits.append((log.covered, AFTER_ALL, items[log.covered :]))
+        if not self.has_mutable_tuples:
+            self.has_mutable_tuples = any(any_shares_tuple(edit[2]) for edit in log.edits)
         log.covered = log.saved_length = len(items)
         log.saved_edits = len(log.edits)
         log.unsaved_size = 0

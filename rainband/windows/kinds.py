@@ -26,7 +26,7 @@ Span = tuple[float, float]
 class Window:
     """A window that has closed or fired early, covering the event times from `start` to `end`.
 
-    `tuples` is sorted by time, and empty if the bolt defines `execute`. `zone` is the time zone of `day`.
+    `tuples` is read-only, sorted by time, and empty if the bolt defines `execute`. `zone` is the time zone of `day`.
     """
 
     __slots__ = ("_zone", "end", "start", "tuples")
