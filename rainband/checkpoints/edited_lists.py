@@ -34,10 +34,14 @@ class RebuiltList:
 
 @dataclass
 class EditedTable:
-    """The long lists of one table, by number, and the saved rows that currently consist of one, by key."""
+    """The long lists of one table, by number, and by key the saved rows that currently consist of one, with its number.
+
+    A chain may have hundreds of versions of a list, so only the number is kept of one that was `replaced`.
+    """
 
     lists: dict[int, RebuiltList] = field(default_factory=dict)
-    rows: dict[object, tuple[Any, ...]] = field(default_factory=dict)
+    rows: dict[object, tuple[int, tuple[Any, ...]]] = field(default_factory=dict)
+    replaced: set[int] = field(default_factory=set)
 
     def take_edits(self, saved_rows: list[Any], allows_gaps: bool) -> list[Any]:
         """Apply the rows that consist of edits, and return the others."""
@@ -47,13 +51,22 @@ class EditedTable:
                 others.append(saved)  # the row will be left out, and its key may not even be hashable
             elif len(saved) > 1 and is_edited(saved[1]):
                 key, (_, number, first_edit, edits), *changed_at = saved
+                if key in self.rows and self.rows[key][0] != number:
+                    self.free_list(key)
                 rebuilt = self.lists.setdefault(number, RebuiltList())
-                rebuilt.apply(first_edit, edits, allows_gaps)
-                self.rows[key] = (key, rebuilt.items, *changed_at)
+                # A replaced list returns only if new code has made two keys equal, which equal_keys.py reports.
+                rebuilt.apply(first_edit, edits, allows_gaps or number in self.replaced)
+                self.rows[key] = number, (key, rebuilt.items, *changed_at)
             else:
-                self.rows.pop(saved[0], None)
+                if saved[0] in self.rows:
+                    self.free_list(saved[0])
                 others.append(saved)
         return others
+
+    def free_list(self, key: object) -> None:
+        number, _ = self.rows.pop(key)
+        self.lists.pop(number, None)
+        self.replaced.add(number)
 
 
 def rebuild_lists(records: Iterable[SavedRows], allows_gaps: bool) -> Iterator[SavedRows]:
@@ -72,7 +85,7 @@ def rebuild_lists(records: Iterable[SavedRows], allows_gaps: bool) -> Iterator[S
                 salvage.spoilt.update(rows.salvage.spoilt)
         yield task, name, rows
     for (task, name), table in tables.items():
-        whole_rows = list(table.rows.values())
+        whole_rows = [row for _, row in table.rows.values()]
         for start in range(0, len(whole_rows), LISTS_PER_RECORD):
             rows = whole_rows[start : start + LISTS_PER_RECORD]
             yield task, name, SalvagedRows(rows, salvage) if salvage.spoilt else rows

@@ -2,12 +2,15 @@
 
 import contextlib
 import pickle
+import weakref
 from random import Random
 
 import pytest
 
 from kit.placed import LONG
+from rainband import Tuple
 from rainband.checkpoints import file_chain
+from rainband.checkpoints.edited_lists import rebuild_lists
 from rainband.checkpoints.file_chain import FileChain
 from rainband.checkpoints.files import SalvagedRows
 from rainband.checkpoints.losses import rest_of
@@ -16,8 +19,10 @@ from rainband.checkpoints.pieces import DamagedFile
 from rainband.checkpoints.snapshot import Snapshot, rows_at_once
 from rainband.records.checkpoints import EDITS_FORMAT, CheckpointPart
 from rainband.state.collections import ListTable
+from rainband.state.drafts import Draft, ListDrafts
 from rainband.state.fingerprints import StoredClasses
 from rainband.state.list_editor import ListEditor
+from rainband.state.list_edits import AFTER_ALL, Edited
 from rainband.state.tables import FOREVER, Call
 
 
@@ -68,12 +73,12 @@ class Lists:
         return {key: row[1] for key, row in newest.items() if len(row) > 1}
 
 
-def filled(count=5000, **options):
+def filled(count=5000, make_item="item {:20}".format, **options):
     """Past the first chains, which are short."""
     lists = Lists(**options)
     lists.chain.number = 1023
     with lists.of("ann") as items:
-        items.extend(f"item {number:20}" for number in range(count))
+        items.extend(map(make_item, range(count)))
     lists.checkpoint()
     return lists
 
@@ -173,6 +178,115 @@ def test_a_small_change_of_a_long_list_writes_few_bytes(change):
             change(items)
         assert lists.checkpoint() < 300
     assert lists.restored() == lists.current()
+
+
+def new_order(number):
+    return Tuple.of([number, {"paid": False}], ["id", "order"])
+
+
+def with_orders(make_item=new_order):
+    return filled(500, make_item)
+
+
+def append_and_save(lists):
+    with lists.of("ann") as items:
+        items.append("new")
+    return lists.checkpoint()
+
+
+READS = {
+    "index": lambda items: items[7],
+    "last": lambda items: items[-1],
+    "slice": lambda items: items[5:9][2],
+    "steps": lambda items: items[::7][1],
+    "first": lambda items: next(iter(items)),
+    "search": lambda items: next(tup for tup in items if tup["id"] == 7),
+    "reversed": lambda items: next(tup for tup in reversed(items) if tup["id"] == 497),
+}
+WHOLE_READS = {"loop": lambda items: [*items][300], "copy": lambda items: items.copy()[300]}
+
+
+@pytest.mark.parametrize("ending", ["appends", "drops", "rewrites", "only reads", "fails"])
+@pytest.mark.parametrize("read", [*READS, *WHOLE_READS])
+def test_a_change_inside_a_tuple_is_saved_with_its_list(read, ending):
+    lists = with_orders()
+    with lists.of("ann") as items:
+        (READS | WHOLE_READS)[read](items)["order"]["paid"] = True
+        if ending == "appends":
+            items.append(new_order(500))
+        elif ending == "drops":
+            del items[:3]
+        elif ending == "rewrites":
+            items[:] = items[2:]
+        elif ending == "fails":
+            lists.call.rollback()
+    lists.checkpoint()
+    append_and_save(lists)
+    assert repr(lists.restored()) == repr(lists.current())
+
+
+@pytest.mark.parametrize(("wrap", "place"), [(lambda tup: (1.0, tup), 1), (lambda tup: {"tups": [tup]}, "tups")])
+def test_a_change_inside_a_tuple_inside_an_item_is_saved(wrap, place):
+    lists = with_orders(lambda number: wrap(new_order(number)))
+    with lists.of("ann") as items:
+        part = items[7][place]
+        (part[0] if isinstance(part, list) else part)["order"]["paid"] = True
+    append_and_save(lists)
+    assert repr(lists.restored()).count("True") == 1
+
+
+def test_a_change_inside_a_tuple_of_a_draft_is_saved():
+    lists = with_orders()
+    drafts = ListDrafts(lists.table, lambda: 0.0)
+    with lists.of("ann"):
+        draft = Draft({"items": drafts.take_original()})
+    draft.read(drafts)[7]["order"]["paid"] = True
+    next(iter(draft.read(drafts)))["order"]["paid"] = True
+    with lists.of("ann"):
+        drafts.commit(draft)
+    append_and_save(lists)
+    assert repr(lists.restored()).count("True") == 2
+
+
+@pytest.mark.parametrize("read", sorted(READS.keys() - {"steps"}))
+def test_only_the_tuples_that_were_read_are_saved_again(read):
+    lists = with_orders()
+    with lists.of("ann") as items:
+        READS[read](items)
+    assert append_and_save(lists) < 1000
+
+
+def test_tuples_without_mutable_values_are_not_saved_again():
+    lists = with_orders(lambda number: Tuple.of([number], ["id"]))
+    with lists.of("ann") as items:
+        assert sum(tup["id"] for tup in items) == 124_750
+    assert append_and_save(lists) < 300
+
+
+class Item:
+    pass
+
+
+def edited(key, number, first_edit, items):
+    return 1, "items", [(key, (Edited, number, first_edit, [(AFTER_ALL, AFTER_ALL, items)]))]
+
+
+@pytest.mark.parametrize("successor", [edited("ann", 2, 0, [0])[2][0], ("ann", [0]), ("ann",)])
+def test_a_restore_frees_a_list_as_soon_as_it_is_replaced(successor):
+    items = [Item()]
+    old_item = weakref.ref(items[0])
+
+    def records():
+        yield edited("ann", 1, 0, [items.pop()])
+        yield 1, "items", [successor]
+        assert old_item() is None
+
+    assert len(list(rebuild_lists(records(), allows_gaps=False))) >= 2
+
+
+def test_keys_that_new_code_makes_equal_do_not_look_like_damage():
+    records = [edited("same", 1, 0, ["a"]), edited("same", 2, 0, ["b"]), edited("same", 1, 1, ["c"])]
+    assert [key for key, _ in list(rebuild_lists(records, allows_gaps=False))[-1][2]] == ["same"]
 
 
 def test_edits_do_not_make_the_state_look_small():
