@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import bdb
+import sys
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
@@ -42,6 +44,22 @@ class Debugger:
 
         bdb.Bdb.trace_dispatch = dispatch  # type: ignore[method-assign, assignment]
         try:
-            yield
+            with undebugged():
+                yield
         finally:
             bdb.Bdb.trace_dispatch = original  # type: ignore[method-assign]
+
+
+@contextmanager
+def undebugged() -> Iterator[None]:
+    """Hide this thread, which only waits, from pdb. Otherwise `step` in a bolt would stop it too."""
+    from rainband.worker.offloop.tracing import find_trace
+
+    trace = find_trace()
+    debugger = getattr(trace, "__self__", None)
+    with ExitStack() as stack:
+        if isinstance(debugger, bdb.Bdb):
+            # These two methods are new in Python 3.14.
+            getattr(debugger, "stop_trace", partial(sys.settrace, None))()
+            stack.callback(getattr(debugger, "start_trace", partial(sys.settrace, trace)))
+        yield

@@ -11,6 +11,7 @@ from typing import Any, Generic, Protocol, TypeVar
 from rainband.client.running import sleep
 from rainband.clock import SystemClock, VirtualClock
 from rainband.local.engine import Engine
+from rainband.worker.offloop.tracing import with_callers_trace
 
 R = TypeVar("R")
 
@@ -109,7 +110,7 @@ class ThreadDriver:
         self._calls: deque[EngineCall[Any]] = deque()
         self._stopping = False
         self._broken: BaseException | None = None
-        self._thread = threading.Thread(target=self._run, name="rainband-local", daemon=True)
+        self._thread = threading.Thread(target=with_callers_trace(self._run), name="rainband-local", daemon=True)
         self._thread.start()
 
     def do(self, function: Callable[[Engine], R]) -> R:
