@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from rainband.cli.output import one_line
-from rainband.metrics.causes import by_cause
+from rainband.metrics.causes import by_cause, cause_in
 from rainband.metrics.health import lateness_advice, rows
 from rainband.records.heartbeats import CLEANUP_CUT_OFF
 
@@ -90,9 +90,14 @@ def side_notes(statistics: Statistics) -> list[str]:
 
 
 class FirstErrors:
-    """Reports the first error of each component as soon as it is known, and every notice (a record with count 0)."""
+    """Reports the first error of each component as soon as it is known, and every notice (a record with count 0).
 
-    def __init__(self, report: Callable[[str], None], warnings: tuple[str, ...] = ()) -> None:
+    With `tracebacks`, it reports the first error of each cause, with its traceback.
+    """
+
+    def __init__(self, report: Callable[[str], None], warnings: tuple[str, ...] = (), tracebacks: bool = False) -> None:
+        self.tracebacks = tracebacks
+        self.traced: set[tuple[str, str]] = set()  # components and causes
         self.report = report
         self.warnings = warnings  # which were printed at the start
         self.seen = (0, 0, 0)
@@ -135,6 +140,11 @@ class FirstErrors:
                 self.notices.add(error)
                 if error.error not in self.warnings and not is_repeat:
                     self.report(describe_error(error, labels=statistics.labels))
+            elif error.count and self.tracebacks and error.traceback:
+                self.by_component.setdefault(error.component, error)
+                if (error.component, cause_in(error)) not in self.traced:
+                    self.traced.add((error.component, cause_in(error)))
+                    self.report(f"{describe_error(error, labels=statistics.labels)}\n{error.traceback.rstrip()}")
             elif error.count and error.component not in self.by_component:
                 self.by_component[error.component] = error
                 self.report(describe_error(error, labels=statistics.labels))

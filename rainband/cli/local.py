@@ -165,7 +165,11 @@ def local_command(
         note = print_nothing if as_json else print_note
         start, repeats = ("", []) if state is None else describe_start(topology, Path(state))
         warnings += tuple(repeats)
-        first_errors = FirstErrors(lambda text: None if debugger.has_quit else note(text), topology.warnings)
+        first_errors = FirstErrors(
+            lambda text: None if debugger.has_quit else note(text),
+            topology.warnings,
+            tracebacks=built is not None,  # `python job.py` has no -v
+        )
         interrupted, broken, was_drained = False, "", False
         try:
             running = cluster.submit(
@@ -353,6 +357,8 @@ def _summarise(
     verbose: bool,
     first_errors: FirstErrors,
 ) -> None:
+    from rainband.metrics.causes import cause_in
+
     names = ("name", "drained", "emitted", "acked", "failed", "replayed", "dead_letters", "lost", "pending", "errors")
     if as_json:
         document = {name: getattr(statistics, name) for name in (*names, "late", "evicted", "health")}
@@ -374,11 +380,13 @@ def _summarise(
         print_text(line)
     for error, count in group_errors(errors, statistics):
         is_shown = first_errors.tasks_that_noticed(error) or first_errors.by_component.get(error.component) == error
+        is_shown = is_shown or (error.component, cause_in(error)) in first_errors.traced
         if count > 1 or verbose or not is_shown:
             print_note(describe_error(error, count, statistics.labels))
         if verbose and error.traceback:
             print_note(error.traceback.rstrip())
-    after = "next: rainband up, rainband submit FILE" if verbose or not errors else "-v shows tracebacks"
+    hint = "" if first_errors.tracebacks else "-v shows tracebacks"
+    after = "next: rainband up, rainband submit FILE" if verbose or not errors else hint
     parts = [f"{_end(statistics)} after {seconds:.1f} s", rows_lost(statistics), after]
     print_text("; ".join(filter(None, parts)))
 

@@ -53,6 +53,8 @@ class LocalCluster:
     they would under load. With `processes=True`, it starts real daemons and workers on loopback, in a temporary
     directory.
 
+    Unless the program has configured logging, each distinct error in user code is printed to stderr once.
+
     `record` keeps everything that components emit and execute. `raise_errors` re-raises the first error in user code
     from the next call to this cluster or one of its topologies. `check_values` serializes every emitted value as if for
     another worker, and reports values that are modified after being emitted; "sample" checks only a few, which is much

@@ -11,6 +11,7 @@ import logging
 import os
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import count
 from random import Random
 
@@ -26,6 +27,7 @@ from rainband.cluster.positions import MemoryPositions, PositionStore
 from rainband.config.resources import (
     OFFERED,
 )
+from rainband.local.error_printer import ErrorPrinter
 from rainband.local.recording import LoopThread, Recorder, RecordingInstruments
 from rainband.local.sampling import SamplingInstruments
 from rainband.local.storage import MemoryStorage
@@ -149,6 +151,7 @@ class Engine:
         self.every_try_counts = False
         self.raised: list[BaseException] = []
         self.watcher: NewsWatcher | None = None
+        self._error_printer = ErrorPrinter()
         self._finished = False
         self._tick_at = 0.0
         self.report()
@@ -347,7 +350,7 @@ class Engine:
         self.storage.take_over(assignment, slot.port)
         if slot.supervisor not in submitted.positions:
             submitted.positions[slot.supervisor] = self.storage.positions(submitted.topology.name)
-        return Worker(
+        worker = Worker(
             submitted.plan,
             assignment,
             slot,
@@ -375,6 +378,9 @@ class Engine:
             ),
             survivors,
         )
+        if not run_options.raise_errors:
+            worker.errors.echo = partial(self._error_printer.print, submitted.topology.name)
+        return worker
 
     def _read_blob(self, digest: str) -> bytes:
         return read_bundle(self._blobs, digest)

@@ -11,17 +11,20 @@ from pathlib import Path
 from rainband.client.running import sleep
 from rainband.client.savepoints import Adjustments
 from rainband.client.submission import submit
-from rainband.errors import UsageError
+from rainband.clock import SystemClock
+from rainband.errors import RainbandError, UsageError
+from rainband.local.error_printer import ErrorPrinter, is_logging_configured
 from rainband.local.printed_lines import PrintFollower
 from rainband.messaging.rpc import RpcClient
 from rainband.records.placement import Slot
-from rainband.records.requests import GetStatistics, GetTopology, Request, Response
-from rainband.records.statistics import Statistics, TopologySummary
+from rainband.records.requests import GetErrors, GetStatistics, GetTopology, Kill, Request, Response
+from rainband.records.statistics import Errors, Statistics, TopologySummary
 from rainband.supervisor.embedded import EmbeddedCluster, kill_process
 from rainband.topology.graph import Topology
 from rainband.topology.secrets import Secrets
 
 SLOTS = 4
+PRINT_S = 1.0
 TIMEOUT_S = 30.0  # there is no other Nimbus to turn to, and a dead one is noticed sooner
 
 
@@ -49,6 +52,8 @@ class ProcessCluster:
         self.client = RpcClient([self.cluster.address], TIMEOUT_S)
         self.names: list[str] = []
         self.follower: PrintFollower | None = None
+        self._error_printer = ErrorPrinter()
+        self._print_at = 0.0
 
     def follow_prints(self, write: Callable[[str, str], None]) -> None:
         """Pass on what workers print, up to their `cleanup`. See `PrintFollower`."""
@@ -67,7 +72,18 @@ class ProcessCluster:
         return done.topology_id
 
     def call(self, request: Request) -> Response:
+        if isinstance(request, Kill) or SystemClock.now() >= self._print_at:
+            self._print_errors()
         return self.client.call(request)
+
+    def _print_errors(self) -> None:
+        self._print_at = SystemClock.now() + PRINT_S
+        for name in [] if is_logging_configured() else self.names:
+            with suppress(RainbandError):  # it may have been killed
+                answer = self.client.call(GetErrors(name), PRINT_S)
+                assert isinstance(answer, Errors)
+                for error in answer.errors:
+                    self._error_printer.print(name, error)
 
     def pause(self, seconds: float) -> None:
         sleep(seconds)
@@ -90,6 +106,7 @@ class ProcessCluster:
         raise UsageError(f"no worker {which}")
 
     def close(self) -> None:
+        self._print_errors()
         self.client.close()
         try:
             self.cluster.stop()

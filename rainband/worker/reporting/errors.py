@@ -24,7 +24,7 @@ CAUSES_MAX = 1000
 REASONS_MAX = 20
 
 log = logging.getLogger(USER_ERRORS)
-log.addHandler(logging.NullHandler())  # a program that has not configured logging stays quiet
+log.addHandler(logging.NullHandler())  # or Python would print every repeat: see local/error_printer.py
 
 
 class Recurring:
@@ -48,6 +48,7 @@ class ErrorReports:
         self.fresh: list[ErrorRecord] = []
         self.recurring: dict[tuple[str, str], Recurring] = {}
         self.given_up: dict[tuple[str, str], ErrorRecord] = {}
+        self.echo: Callable[[ErrorRecord], None] = lambda record: None  # shows a record at once, in a LocalCluster
 
     def add(
         self,
@@ -85,6 +86,7 @@ class ErrorReports:
         self.fresh.append(msgspec.structs.replace(record, traceback=text))
         if is_raised:
             return
+        self.echo(self.fresh[-1])
         log.disabled = False  # dictConfig disables every logger that it does not name
         extra = about(component, task)
         with contextlib.suppress(Exception):  # a user's faulty handler must not end the worker
@@ -98,6 +100,7 @@ class ErrorReports:
         """Report a text that is no error itself, but may explain many. It is neither counted nor held back."""
         text = without_surrogates(text)[:2000]
         self.fresh.append(ErrorRecord(component, task, self.host, self.port, wall, text, count=0, code=code))
+        self.echo(self.fresh[-1])
 
     def give_up(self, component: str, task: int, reason: str, row: str, wall: float) -> None:
         """Report a row that was given up. Each heartbeat has one record per reason, with the newest row and the count.
@@ -111,6 +114,7 @@ class ErrorReports:
             cause = "dead-lettered a row for yet another reason"
         record = msgspec.structs.replace(record, cause=cause)
         self.given_up[component, cause] = joined(self.given_up.get((component, cause)), record)
+        self.echo(record)
 
     def take(self, now: float) -> tuple[ErrorRecord, ...]:
         """The records since the last call, and those held back for an interval. With `now` infinite, all of them."""

@@ -1,0 +1,43 @@
+"""Prints the errors of a LocalCluster to stderr, for a program that has not configured logging."""
+
+from __future__ import annotations
+
+import logging
+import sys
+from contextlib import suppress
+
+from rainband.errors import without_passwords
+from rainband.logs.lines import USER_ERRORS
+from rainband.metrics.causes import cause_in
+from rainband.records.heartbeats import ErrorRecord
+
+
+class ErrorPrinter:
+    """Prints the first error or notice of each component and cause."""
+
+    def __init__(self) -> None:
+        self._printed: set[tuple[str, str, str]] = set()
+        self._exception_names: set[str] = set()
+
+    def print(self, topology: str, error: ErrorRecord) -> None:
+        key = topology, error.component, cause_in(error)
+        if key in self._printed or is_logging_configured():
+            return
+        self._printed.add(key)
+        text = error.error
+        if error.traceback:
+            self._exception_names.add(text.partition(":")[0])
+            on_tuple = f" on {error.tuple}" if error.tuple else ""
+            text = f"error{on_tuple} (repeats are not shown)\n{error.traceback.rstrip()}"
+        elif error.count and any(name in text for name in self._exception_names):
+            return  # a spout has dead-lettered a row for an exception that was printed
+        with suppress(OSError, ValueError, AttributeError):  # a closed or missing stderr must not end the worker
+            sys.stderr.write(without_passwords(f"{topology}: {error.component}: {text}\n"))
+
+
+def is_logging_configured() -> bool:
+    """Whether the program handles or silences the logger of errors, whose first handler is our NullHandler."""
+    log = logging.getLogger(USER_ERRORS)
+    has_handlers = len(log.handlers) > 1 or (log.parent is not None and log.parent.hasHandlers())
+    is_silenced = not log.propagate or max(log.getEffectiveLevel(), log.manager.disable + 1) > logging.ERROR
+    return has_handlers or is_silenced
