@@ -1,11 +1,14 @@
 """The README is short, works as printed, and shows the measured figures. `kit/pages.py` says how it is run."""
 
 import json
+import os
 import re
+import subprocess
+import venv
 
 import pytest
 
-from kit.pages import BLOCK, ROOT, Reader
+from kit.pages import BLOCK, ROOT, Reader, blocks_of
 
 README = (ROOT / "README.md").read_text()
 WORDS_MAX = 900
@@ -18,6 +21,18 @@ def test_the_readme_is_short():
 @pytest.mark.slow
 def test_the_readme_prints_what_it_shows(tmp_path):
     Reader(tmp_path).follow(README)
+
+
+@pytest.mark.skipif(not os.environ.get("RAINBAND_LONG"), reason="set RAINBAND_LONG=1")
+@pytest.mark.timeout(900)
+def test_the_install_from_a_git_url_runs_the_first_job(tmp_path):
+    (install,) = re.findall(r"^pip install .*", README, re.MULTILINE)
+    (tmp_path / "job.py").write_text(next(block.text for block in blocks_of(README) if block.language == "python"))
+    venv.create(tmp_path / "venv", with_pip=True)
+    environment = {**os.environ, "RAINBAND_COMPILE": "0", "PYTHONPATH": ""}
+    command = f". venv/bin/activate && {install.replace('https://HOST/rainband.git', ROOT.as_uri())} && python job.py"
+    done = subprocess.run(["sh", "-c", command], cwd=tmp_path, env=environment, capture_output=True, text=True)
+    assert '{"key":"rain","value":2}' in done.stdout, done.stderr
 
 
 def test_the_table_of_speed_has_the_stored_results():

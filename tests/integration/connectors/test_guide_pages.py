@@ -1,5 +1,6 @@
 """The connector pages of the guide work as printed, with real servers. See also tests/stores/test_store_pages.py."""
 
+import json
 import os
 from contextlib import closing, contextmanager
 
@@ -12,7 +13,7 @@ from servers.mysql import BinlogMariaDb
 from servers.postgres import LogicalPostgres
 
 from kit.connectors import serving, until
-from kit.pages import GUIDE, needs_a_server
+from kit.pages import GUIDE, ROOT, Reader, blocks_of, needs_a_server
 from kit.search import InSearch, MockSearch
 from kit.server_pages import follow, statement_of
 from rainband import LocalCluster
@@ -33,6 +34,28 @@ def test_each_page_that_needs_a_server_has_a_test():
 def test_kafka(broker, tmp_path):
     broker.create_topic("orders", 1)
     follow("kafka", tmp_path, "localhost:9092", broker.servers)
+
+
+def test_the_kafka_job_of_the_readme(broker, tmp_path):
+    from confluent_kafka import Consumer, Producer, TopicPartition
+
+    (job,) = [block.text for block in blocks_of((ROOT / "README.md").read_text()) if block.title == "sales.py"]
+    for topic in "orders", "sales":
+        broker.create_topic(f"readme-{topic}", 1)
+    job = job.replace("localhost:9092", broker.servers).replace('Spout("', 'Spout("readme-')
+    producer = Producer({"bootstrap.servers": broker.servers})
+    for cents, at in (300, 10), (500, 40), (200, 70):
+        producer.produce("readme-orders", json.dumps({"item": "tea", "cents": cents, "at": at}))
+    assert producer.flush(30) == 0
+    reader = Reader(tmp_path)
+    (reader.folder / "sales.py").write_text(job.replace('Sink("', 'Sink("readme-'))
+    done = reader.run("rainband local sales.py --bounded")
+    assert done.returncode == 0, done.stderr
+
+    with closing(Consumer({"bootstrap.servers": broker.servers, "group.id": "readme"})) as consumer:
+        consumer.assign([TopicPartition("readme-sales", 0, 0)])
+        rows = [json.loads(message.value()) for message in consumer.consume(2, timeout=30)]
+    assert [(row["key"], row["start"], row["value"]) for row in rows] == [("tea", 0, 800), ("tea", 60, 200)]
 
 
 def test_backfill(broker, tmp_path):
