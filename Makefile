@@ -84,7 +84,7 @@ coverage: .venv/tools
 	@COVERAGE_FILE=build/coverage $(SUITE) full $(or $(ONLY),tests/unit) --timeout=1800 --cov-branch \
 		$(addprefix --cov=,$(or $(PACKAGES),rainband)) --cov-report=term-missing:skip-covered --cov-report=html:build/coverage-html
 
-docs: .venv/core
+docs: .venv/tools
 	@$(call add,'mkdocs>=1.6' 'mkdocs<2' 'mkdocs-material>=9.5')
 	@$(BIN)/python tools/install.py --metadata
 	PYTHONPATH=. $(BIN)/python tools/reference.py docs/reference
