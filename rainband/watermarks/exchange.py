@@ -2,7 +2,7 @@
 
 A worker sends its watermarks when they have changed, at most every few milliseconds. These messages may arrive in any
 order, and those to a peer that died may be lost, because a watermark means that everything up to that time *has been
-executed*.
+executed*. With many workers, most of them take the route in relay.py.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ import msgspec
 from rainband.errors import WireError
 from rainband.topology.plan import InputPlan, Plan
 from rainband.watermarks.progress import BEGINNING, END, BoltProgress, Reading, SourceReadings, combine
+from rainband.watermarks.relay import RELAYED, WORKERS_MIN, Bulletin, Relay, Threshold, decode_bulletin, only_advances
 
 SEND_S: Final = 0.002
 RESTORED: Final = ""  # the tuples restored from a checkpoint: all watermarks wait until they have been executed
@@ -53,6 +54,7 @@ class WatermarkExchange:
     `rivals` has, for each spout with event times, all spouts that feed a waiting bolt together with it, and itself.
     `keepers` has, for each spout that feeds no side input, the bolts that may buffer its rows for their side inputs.
     `urgent` has the watermarks that something waits for: those of waiting bolts, and of the bolts above them.
+    With `send_s=0`, as on a virtual clock, no message is delayed or relayed.
     """
 
     def __init__(self, plan: Plan, here: str, send_s: float = SEND_S) -> None:
@@ -94,6 +96,7 @@ class WatermarkExchange:
         self.sent: dict[str, Reading] = {}
         self.send_s = send_s
         self.send_at = 0.0
+        self.relay: Relay | None = None
 
     def add_watermark(self, plan: Plan, name: str, above: set[str], lateness_s: float) -> list[str]:
         """Add a watermark that follows the sources of time among `above`. Returns its spouts."""
@@ -110,10 +113,17 @@ class WatermarkExchange:
         self.is_outdated = True
         self.sent.clear()
         self.unsent_wants = {name: bolt.wanted for name, bolt in self.bolts.items() if bolt.wanted != BEGINNING}
+        addresses = self.sources[RESTORED].workers
+        if self.relay is None and self.send_s and len(addresses) >= WORKERS_MIN:
+            urgent = {name for bolt in self.urgent.values() for name in (*bolt.spouts, *bolt.bolts)}
+            self.relay = Relay(self.here, hub=max(addresses), sources=self.sources, urgent=urgent)
 
     def hear(self, worker: str, payload: bytes) -> None:
         """Process a report of another worker."""
         try:
+            if self.relay is not None and payload.startswith(RELAYED):
+                self.hear_bulletin(self.relay, worker, decode_bulletin(payload[1:]))
+                return
             readings, wants = decode(payload)
             for name, wanted in wants.items():
                 self.bolts[name].wanted = max(self.bolts[name].wanted, wanted)
@@ -124,6 +134,15 @@ class WatermarkExchange:
         except (msgspec.DecodeError, ValueError, LookupError) as error:
             raise WireError(f"bad watermarks: {error}") from None
 
+    def hear_bulletin(self, relay: Relay, worker: str, bulletin: Bulletin) -> None:
+        relay.hear(worker, bulletin)
+        for name, wanted in bulletin.wants.items():
+            if wanted > self.bolts[name].wanted:
+                self.bolts[name].wanted = wanted
+                if relay.hub == self.here:
+                    relay.queue_want(name, wanted)
+        self.is_outdated = True
+
     def say(self, readings: Mapping[str, list[Reading]], now: float) -> bytes:
         """Store the watermarks of the tasks here. Returns a message for the other workers, or b'' if none is due."""
         for name, found in readings.items():
@@ -131,10 +150,17 @@ class WatermarkExchange:
                 self.is_outdated = True
                 if self.has_woken(name):
                     self.send_at = now  # before its rows, whose windows must not be closed by the provisional watermark
+                elif self.relay is not None and only_advances(self.sent.get(name), self.sources[name].heard[self.here]):
+                    self.sent[name] = self.sources[name].heard[self.here]
+                    self.relay.queue(self.relay.make_report(name))
+        if self.relay is not None and self.unsent_wants:
+            for name, wanted in self.unsent_wants.items():
+                self.relay.queue_want(name, wanted)
+            self.unsent_wants = {}
         if now < self.send_at:
             return b""
         news = [
-            (self.names.index(name), *self.sources[name].heard[self.here])
+            name
             for name in readings
             if self.sent.get(name) != self.sources[name].heard.get(self.here, Reading(BEGINNING))
         ]
@@ -142,8 +168,20 @@ class WatermarkExchange:
             return b""
         self.sent.update({name: self.sources[name].heard[self.here] for name in readings})
         self.send_at = now + self.send_s
+        if self.relay is not None:
+            return Bulletin([self.relay.make_report(name) for name in news]).encode()
         wants, self.unsent_wants = self.unsent_wants, {}
-        return encode((news, wants))
+        return encode(([(self.names.index(name), *self.sent[name]) for name in news], wants))
+
+    def thresholds_for(self, name: str, time: float) -> list[Threshold]:
+        """The watermark that each source must reach before that of the bolt or side input `name` can reach `time`."""
+        if time == END:
+            return []
+        bolt = self.bolts[name]
+        thresholds = [(source, time) for source in bolt.above]
+        for progress in (bolt, *bolt.above.values()):
+            thresholds += [(spout, time + progress.lateness_s) for spout in progress.spouts]
+        return thresholds
 
     def has_woken(self, source: str) -> bool:
         """Whether a task here has rows again, while the other workers still take it for silent."""

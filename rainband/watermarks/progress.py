@@ -329,6 +329,13 @@ class SourceReadings:
         self._combine()
         return True
 
+    def hear_all(self, readings: dict[str, Reading]) -> None:
+        """Note what several workers report."""
+        for worker, reading in readings.items():
+            if worker in self.workers:
+                self.heard[worker] = reading
+        self._combine()
+
     def _combine(self) -> None:
         self.combined = combine([self.heard.get(worker, Reading(BEGINNING)) for worker in self.workers])
 
