@@ -122,3 +122,10 @@ def collect_measures(record: type) -> dict[str, Measure]:
             )
         measures[name] = kinds[0]
     return measures
+
+
+def check_exports(measures: dict[str, Measure], level: str, record: type) -> None:
+    """Raise TypeError if a statistic is exported at `level`, but `record`, which Prometheus reads, lacks its field."""
+    for name, measure in measures.items():
+        if level in measure.export.split() and not hasattr(record, name):
+            raise TypeError(f"{name} is exported for each {level}, so {record.__name__} needs a field of that name")

@@ -7,7 +7,16 @@ from typing import Any
 
 from rainband.records.checkpoints import CheckpointStatistics
 from rainband.records.health import Health, Hint, text_of
-from rainband.records.heartbeats import DiskSpace, ErrorRecord, EventClock, StateSize, StreamCount, WorkerHeartbeat
+from rainband.records.heartbeats import (
+    TASK_MEASURES,
+    DiskSpace,
+    ErrorRecord,
+    EventClock,
+    StateSize,
+    StreamCount,
+    WorkerHeartbeat,
+)
+from rainband.records.measures import check_exports
 from rainband.records.placement import Assignment, TopologyStatus
 from rainband.records.probes import Probe
 from rainband.records.record import Record
@@ -239,6 +248,10 @@ class ComponentStatistics(Record, frozen=True):
     slow_state: str = ""
     bad_row_errors: tuple[str, ...] = ()
     calls_in_flight: int = 0
+
+
+check_exports(TASK_MEASURES, "task", TaskStatistics)
+check_exports(TASK_MEASURES, "component", ComponentStatistics)
 
 
 class Cause(StrEnum):

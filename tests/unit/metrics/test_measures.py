@@ -8,7 +8,7 @@ import pytest
 from rainband.metrics.summary import component_statistics
 from rainband.metrics.sums import lasting, minus, plus, without_histograms
 from rainband.records.heartbeats import TASK_MEASURES, TaskCount, WorkerHeartbeat, WorkerState
-from rainband.records.measures import Counter, Text, collect_measures
+from rainband.records.measures import Counter, Text, check_exports, collect_measures
 from rainband.records.record import Record
 from rainband.records.statistics import ComponentStatistics, TaskStatistics
 from rainband.ui.metric_names import METRICS, name_exports
@@ -54,6 +54,13 @@ def test_no_text_shows_a_password(name):
 @pytest.mark.parametrize(("level", "record"), [("component", ComponentStatistics), ("task", TaskStatistics)])
 def test_each_exported_statistic_has_a_public_field(level, record):
     assert set(name_exports(level)) <= set(record.__struct_fields__)
+
+
+def test_a_statistic_that_is_exported_without_its_field_is_refused():
+    measures = {"forgotten": Counter("Tuples forgotten", export="component")}
+    check_exports(measures, "task", TaskStatistics)
+    with pytest.raises(TypeError, match="forgotten is exported for each component, so ComponentStatistics needs"):
+        check_exports(measures, "component", ComponentStatistics)
 
 
 def test_names_and_help_of_metrics_are_derived():
