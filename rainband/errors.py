@@ -13,6 +13,7 @@ from rainband.durations import Seconds, in_seconds
 from rainband.retry_after import asked_wait_s
 
 CAUSES_MAX = 5
+MEMBERS_MAX = 5  # of an exception group, in a message
 SIMILARITY_MIN = 0.7  # of a known name to the given one, as difflib measures it
 SIMILARITY_SHORT_MIN = 0.6  # for names of up to three letters, where one wrong letter makes more of a difference
 # People do not escape @ and / in passwords, so one ends at the last @. Digits before a path are a port.
@@ -380,6 +381,9 @@ def describe_error(error: BaseException) -> str:
         text = without_passwords(without_surrogates(str(error)))
     except Exception:
         text = ""
+    if isinstance(error, BaseExceptionGroup):  # whose own text only counts its members
+        members = list(dict.fromkeys(map(describe_error, error.exceptions)))
+        text = f"{'; '.join(members[:MEMBERS_MAX])}, in: {text}"
     return f"{type(error).__name__}: {text}" if text else type(error).__name__
 
 

@@ -3,9 +3,12 @@
 import asyncio
 from collections import Counter
 from dataclasses import dataclass
+from enum import Enum
+from http import HTTPStatus
 from http.client import IncompleteRead, RemoteDisconnected
 from json import JSONDecodeError
 from types import SimpleNamespace
+from urllib.error import HTTPError
 
 import pytest
 
@@ -18,7 +21,7 @@ from rainband.errors import ValueRefused
 from rainband.legacy_texts import outage_kind_in, with_code
 from rainband.records.heartbeats import ErrorRecord
 from rainband.streams import StreamBuilder
-from rainband.topology.retry_policy import RetryPolicy
+from rainband.topology.retry_policy import RetryPolicy, check_options
 
 WORLD = SimpleNamespace()
 
@@ -79,6 +82,82 @@ def test_the_more_specific_class_wins_and_a_cause_only_makes_rows_wait():
     assert kind_of(FileNotFoundError(), (Exception,), (OSError,)) is ErrorKind.OUTAGE
     assert kind_of(caused(KeyError(), OSError()), (KeyError,), (OSError,)) is ErrorKind.OUTAGE
     assert kind_of(caused(RuntimeError(), KeyError()), (KeyError,), ()) is ErrorKind.UNKNOWN
+
+
+def http(status):
+    return HTTPError("/price", status, "refused", {}, None)
+
+
+class ClientError(Exception):
+    """As in boto3."""
+
+    def __init__(self, code, status):
+        self.response = {"Error": {"Code": code}, "ResponseMetadata": {"HTTPStatusCode": status}}
+
+
+StatusCode = Enum("StatusCode", ["NOT_FOUND", "UNAVAILABLE"])
+
+
+class RpcError(Exception):
+    def code(self):
+        return self.args[0]
+
+
+def during(error, context):
+    error.__context__ = context
+    return error
+
+
+def group(*members):
+    return ExceptionGroup("calls", members)
+
+
+BAD, WAITS = ErrorKind.BAD_ROW, ErrorKind.OUTAGE
+
+
+@pytest.mark.parametrize(
+    ("error", "gives_up_on", "waits_out", "kind"),
+    [
+        (http(404), (HTTPStatus.NOT_FOUND,), (HTTPError,), BAD),
+        (http(503), (HTTPError,), (503,), WAITS),
+        (http(502), (503,), (504,), ErrorKind.NETWORK),
+        (http(503), (503,), (), BAD),
+        (during(http(404), KeyError("cache")), (404,), (Exception,), BAD),
+        (during(http(404), http(503)), (404,), (503,), WAITS),
+        (during(http(503), http(404)), (404,), (), ErrorKind.NETWORK),
+        (caused(RuntimeError(), http(404)), (404,), (), ErrorKind.UNKNOWN),
+        (caused(RuntimeError(), http(500)), (RuntimeError,), (500,), WAITS),
+        (ClientError("NoSuchKey", 404), (404,), (ClientError,), BAD),
+        (ClientError("NoSuchBucket", 404), (404,), ("NoSuchBucket",), WAITS),
+        (ClientError("ThrottlingException", 400), (400,), (), ErrorKind.UNKNOWN),
+        (RpcError(StatusCode.NOT_FOUND), (StatusCode.NOT_FOUND,), (RpcError,), BAD),
+        (RpcError(StatusCode.UNAVAILABLE), (RpcError,), ("UNAVAILABLE",), WAITS),
+        (group(KeyError(), group(http(404))), (KeyError, 404), (Exception,), BAD),
+        (group(http(404), http(500)), (404,), (), ErrorKind.UNKNOWN),
+        (group(*[KeyError()] * 20, http(500)), (KeyError,), (500,), WAITS),
+        (group(KeyError()), (ExceptionGroup,), (), BAD),
+    ],
+)
+def test_statuses_and_groups(error, gives_up_on, waits_out, kind):
+    check_options("map()", {"gives_up_on": gives_up_on, "waits_out": waits_out})
+    assert kind_of(error, gives_up_on, waits_out) is kind
+
+
+@pytest.mark.parametrize("value", [404, (True,), (40,), ("5xx",), ("KeyError",), (KeyError(),)])
+def test_what_is_neither_a_class_nor_a_status_is_refused(value):
+    with pytest.raises(InvalidTopology, match="exception classes or statuses"):
+        counted(gives_up_on=value)
+
+
+def test_a_dead_letter_names_the_members_of_its_group(cluster):
+    WORLD.fault = lambda n: n == 1 and group(KeyError("price"), group(http(404)))
+    running = cluster.submit(counted(gives_up_on=(KeyError, 404)))
+    running.wait_drained(30)
+    (letter,) = running.dead_letters().letters
+    assert letter.retries == 0
+    for text in (letter.error, running.errors()[0].error):
+        assert "KeyError: 'price'" in text
+        assert "HTTP Error 404" in text
 
 
 async def call_async(n):
