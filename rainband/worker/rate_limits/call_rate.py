@@ -1,7 +1,7 @@
 """Finds how fast a task may call a service whose limit is unknown. Pure: the caller passes `now`.
 
     the first refusal     the calls in flight fall to the number that the service has accepted
-    the second            the answers between the two show roughly what it allows, and calls are spaced out at that rate
+    another in a minute   the answers between the two show roughly what it allows, and calls are spaced out at that rate
     until the third       the rate grows quickly, in case the measure was too low
     from then on          each refusal lowers the rate a little, and it grows slowly, but faster the longer none comes
 
@@ -16,6 +16,7 @@ CUT, DEEP_CUT = 0.88, 0.7
 FEW_ANSWERS = 10  # if a refusal comes again after so few, the rate is far too high
 FLOOR = 0.8  # of the best measured rate, so that refusals that come at any rate do not lower it without end
 UNLIMITED = 10_000.0
+APART_S_MAX = 60.0
 
 
 class CallRate:
@@ -33,10 +34,14 @@ class CallRate:
         if self.answers or self.since is None:
             self.window = min(self.window, in_flight)
             self.quick_until = self.window / 2
-            if self.since is not None and now > self.since:
+            if self.since is not None and now > self.since and not self._is_isolated(now - self.since):
                 self._cut(now - self.since)
             self.since, self.answers, self.paused_s = now, 0, 0.0
         self.paused_s += pause_s
+
+    def _is_isolated(self, elapsed_s: float) -> bool:
+        """Whether refusals are so rare that the answers between them measure the input, and not a limit."""
+        return self.rate == inf and elapsed_s - self.paused_s > APART_S_MAX
 
     def _cut(self, elapsed_s: float) -> None:
         measured = self.answers / elapsed_s

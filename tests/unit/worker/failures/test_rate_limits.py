@@ -25,6 +25,7 @@ from rainband import (
 from rainband.metrics.user import UserMetrics
 from rainband.sources import IterableSpout
 from rainband.streams import StreamBuilder, run_stream
+from rainband.worker.rate_limits.call_rate import CallRate
 from rainband.worker.rate_limits.throttle import Throttle
 
 WORLD = SimpleNamespace()
@@ -281,3 +282,12 @@ def test_a_test_run_waits_too():
         return row
 
     assert run_stream(StreamBuilder("test").source([1]).map(call)) == [1]
+
+
+@pytest.mark.parametrize(("apart_s", "pause_s", "learns"), [(59, 1, True), (62, 1, False), (130, 120, True)])
+def test_no_first_rate_is_learned_from_rejections_that_are_over_a_minute_apart(apart_s, pause_s, learns):
+    call_rate = CallRate()
+    for number in range(3):
+        call_rate.slow_down(1, pause_s, number * apart_s)
+        call_rate.succeeded(number * apart_s + pause_s)
+    assert (call_rate.rate < 1) is learns
