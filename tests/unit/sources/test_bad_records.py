@@ -207,3 +207,17 @@ def test_counts_of_earlier_releases_keep_their_meaning():
     assert PASSED == 11
     assert not Probation(100, count=11).note_bad(BadRun(), 100, can_wait=True)
     assert Probation(100, count=10).note_bad(BadRun(), 1, can_wait=True)
+
+
+def test_a_source_says_when_its_look_ahead_is_used_up(cluster, monkeypatch):
+    monkeypatch.setattr("rainband.sources.probation.LOOKED_AT_MAX", 200)
+    running = started(cluster)
+    append(cluster, records(5, 150, "amount"))
+    assert "look-ahead" not in str(running.statistics().health)
+    append(cluster, records(150, 400, "amount"))
+    append(cluster, records(400, 410))
+    text = running.statistics().health.findings[0].text
+    assert all(part in text for part in ("look-ahead is used up", "Deploy code", f"{BAD_RECORDS_MAX}=none", "'cents'"))
+    running = cluster.submit(job(config={BAD_RECORDS_MAX: None}), replace=True)
+    cluster.advance(3)
+    assert (len(kept(running)), running.statistics().dead_letters) == (15, 395)
