@@ -17,7 +17,7 @@ from rainband.tables.cache import CACHE_ROWS, CACHE_S, Cache, check_limits
 from rainband.tables.contract import ServerTable, TableUnavailable
 from rainband.tables.fixed import fixed_like
 from rainband.tables.functions import FunctionTable
-from rainband.topology.failure_hooks import Hook, hook_methods
+from rainband.topology.failure_hooks import Hook, errors_of, hook_methods, only_after
 from rainband.topology.limits import CallLimits, Cost, Rate
 from rainband.topology.retry_policy import RetryPolicy
 
@@ -184,7 +184,10 @@ class EnrichBolt(StatefulBolt, operator=EnrichOperator):
         self._context = context
         # A table that is a class attribute would otherwise share its connection among the tasks of a worker.
         table = self.table
-        self._table = copy(table) if isinstance(table, ServerTable) else FunctionTable(table, RetryPolicy.of(self))
+        if isinstance(table, ServerTable):
+            self._table: Any = copy(table)
+        else:
+            self._table = FunctionTable(table, RetryPolicy.of(self), self._call_table)
         self._table.prepare(context)
         if self._answers is not None:
             self._answers.open(context)
@@ -209,9 +212,13 @@ class EnrichBolt(StatefulBolt, operator=EnrichOperator):
 
     def _with_table_hooks(self, hooks: tuple[Hook, ...]) -> tuple[Hook, ...]:
         """Add the table's `after_failure` to the bolt's hooks."""
-        if hook_methods(self.table):
-            hooks = (self._repair_table, *hooks)
-        return tuple([partial(self._call_hook, hook) for hook in hooks])
+        if table_hooks := hook_methods(self.table):
+            hooks = (*only_after(errors_of(table_hooks[0]), self._repair_table), *hooks)
+        return tuple([only_after(errors_of(hook), partial(self._call_hook, hook))[0] for hook in hooks])
+
+    def _call_table(self, function: Callable[[list[Any]], Any], keys: list[Any]) -> Any:
+        """The engine replaces this, to run the hooks with `after_failure_on` between the calls for one batch."""
+        return function(keys)
 
     def _repair_table(self, error: Exception) -> object:
         table = self._table.function if isinstance(self._table, FunctionTable) else self._table

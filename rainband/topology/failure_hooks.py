@@ -7,10 +7,42 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
+from rainband.error_kinds import Errors
+from rainband.topology.retry_policy import check_options
+
 NAME = "after_failure"
 STEP_HOOKS = "_step_hooks"  # the attribute of an exception that holds the hooks of the stream step that raised it
 
 Hook = Callable[[Exception], object]
+
+
+class ListedHook(partial[object]):
+    """A hook that runs after each of its `errors`, and after no other. As a partial, it shows whether it is async."""
+
+    errors: Errors
+
+
+def only_after(errors: Errors | None, *hooks: Hook) -> tuple[Hook, ...]:
+    """The hooks, limited to the `errors` of an `after_failure_on`, if there is one."""
+    if errors is None:
+        return hooks
+    listed_hooks = tuple(map(ListedHook, hooks))
+    for hook in listed_hooks:
+        hook.errors = errors
+    return listed_hooks
+
+
+def errors_of(hook: Hook) -> Errors | None:
+    """The `after_failure_on` of a hook, or None if it has none."""
+    return hook.errors if isinstance(hook, ListedHook) else None
+
+
+def declared_errors(owner: object) -> Errors | None:
+    """The attribute `after_failure_on` of a bolt or callable object. Raises InvalidTopology."""
+    errors = getattr(owner, "after_failure_on", None)
+    if errors is not None:
+        check_options(type(owner).__name__, {"after_failure_on": errors})
+    return errors
 
 
 def hook_methods(*owners: object) -> tuple[Hook, ...]:
@@ -18,7 +50,8 @@ def hook_methods(*owners: object) -> tuple[Hook, ...]:
 
     Older code may use that name for something else, so only a method with exactly one parameter counts.
     """
-    hooks = []
+    methods = []
+    hooks: list[Hook] = []
     for owner in owners:
         while isinstance(owner, partial):
             owner = owner.func
@@ -26,9 +59,10 @@ def hook_methods(*owners: object) -> tuple[Hook, ...]:
             continue
         declared = inspect.getattr_static(owner, NAME, None)
         is_method = inspect.isfunction(declared) or isinstance(declared, staticmethod | classmethod)
-        if is_method and getattr(owner, NAME) not in hooks:
-            hooks.append(getattr(owner, NAME))
-    return tuple(filter(_has_one_parameter, hooks))
+        if is_method and (method := getattr(owner, NAME)) not in methods and _has_one_parameter(method):
+            methods.append(method)
+            hooks += only_after(declared_errors(owner), method)
+    return tuple(hooks)
 
 
 def _has_one_parameter(method: Hook) -> bool:
@@ -41,7 +75,7 @@ def failure_hooks(bolt: Any) -> tuple[Hook, ...]:
     hooks = (*hook_methods(bolt), *getattr(bolt, "_option_hooks", ()))
     if hasattr(type(bolt), "_with_table_hooks"):
         hooks = bolt._with_table_hooks(hooks)
-    return hooks
+    return only_after(declared_errors(bolt), *hooks) if hooks else ()
 
 
 def has_failure_hooks(bolt: object) -> bool:

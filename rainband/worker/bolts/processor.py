@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from math import inf
 from typing import TYPE_CHECKING, Any
 
@@ -27,6 +28,14 @@ class Processor:
         self.input = task.input
         self.stats = task.stats
         self.callbacks = task.callbacks
+
+    def wrap_callbacks(self, wrapper: Callable[..., object]) -> None:
+        """From now on, call the user's code for tuples, timers and writes as `wrapper(callback, *arguments)`."""
+        self.callbacks.wrap(wrapper)
+
+    def call_switches(self, is_inline: bool) -> list[Any]:
+        """The objects whose `active` lets a call emit and use state. Off the loop, CURRENT_CALL usually decides."""
+        return [self.task.emitter] if is_inline else []
 
     # The turn
 

@@ -6,6 +6,9 @@ call. Every processor already handles that: the task pauses, its rows keep their
 
 Hooks run at most once a second, and calls go on in between, so that bad rows do not slow down good ones. Such a call
 may fail only because an earlier error has broken the connection, so it is never the last try of its row.
+
+A hook with `after_failure_on` is *listed*. It runs as soon as a call has raised one of its errors, and has that limit
+only in an outage.
 """
 
 from __future__ import annotations
@@ -14,23 +17,17 @@ import asyncio
 import inspect
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from functools import partial
 from math import inf
-from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
-from rainband.error_kinds import REPAIRED_AT, ErrorKind, kind_of, outage_kind_of
+from rainband.error_kinds import REPAIRED_AT, ErrorKind, is_listed, kind_of, outage_kind_of
 from rainband.errors import FailTuple, RetryLater, describe_error
-from rainband.topology.components import MailboxBolt, StatefulBolt
-from rainband.topology.failure_hooks import NAME, STEP_HOOKS, Hook, failure_hooks
+from rainband.topology.failure_hooks import NAME, STEP_HOOKS, Hook, errors_of, failure_hooks
 from rainband.topology.retry_policy import RetryPolicy
-from rainband.worker.bolts.sinks import REPORT_AGAIN, SinkProcessor
-from rainband.worker.bolts.staging_sinks import StagingSinkProcessor
-from rainband.worker.bolts.transactional import TransactionProcessor
-from rainband.worker.bolts.until_ack import UntilAckRunner
+from rainband.worker.bolts.sinks import REPORT_AGAIN
+from rainband.worker.failures.outage import OUTAGE_ROWS
 from rainband.worker.offloop.call import CURRENT_CALL
-from rainband.worker.offloop.emits import has_async_callbacks, runs_off_loop
-from rainband.worker.tasks.binding import bind_methods
+from rainband.worker.offloop.emits import runs_off_loop
 from rainband.worker.tasks.return_check import check_returned
 
 if TYPE_CHECKING:
@@ -39,6 +36,7 @@ if TYPE_CHECKING:
 
 INTERVAL_S = 1.0
 BACKOFF_MAX_S = 10.0
+WITNESSES = 8  # at most so many calls follow a failed lookup, to check whether its table is down
 
 
 class Recovery:
@@ -59,6 +57,12 @@ class Recovery:
         self.failures = 0  # of the hooks, in a row
         self.outage = ""
         self.outage_kind = ""
+        self.retries = self.task.status().retries
+        self.has_state = local.context.plan.has_state
+        self.suspicious_calls = 0  # since the last success, those whose errors suggest an outage
+        self.table_errors: list[Exception] = []  # the latest that `call_table` has noted
+        self.is_running_hooks = False
+        self.has_unlisted_hook = False  # that has been scheduled
 
     def call(self, callback: Callable[..., Any], *arguments: Any) -> Any:
         """Call `callback`, after the hooks if they are due. Raises RetryLater while they fail."""
@@ -69,19 +73,54 @@ class Recovery:
             result = callback(*arguments)
         except Exception as error:
             self.note_failure(error, suspects)
+            if self.listed_hooks():
+                with suppress(RetryLater):
+                    self.recover()
             raise
-        if suspects:
-            self.note_harmless(suspects)
+        self.note_success(suspects)
         return result
 
+    def call_table(self, function: Callable[[list[Any]], Any], keys: list[Any]) -> Any:
+        """Call the function of a lookup table. One call of its bolt makes many, to find the key that is at fault."""
+        noted, self.table_errors = self.table_errors, []  # the function may raise the same object again
+        try:
+            return self.call(function, keys)
+        except Exception as error:
+            noted = [*noted[-WITNESSES:], error]
+            raise
+        finally:
+            self.table_errors = noted
+
+    def reject(self, reject: Callable[..., None], tup: object, error: BaseException) -> None:
+        """Call the `reject` of a MailboxBolt, whose errors come after its calls have returned."""
+        if not self.is_running_hooks:  # a hook may reject what its old connection has left open
+            self.note_failure(error)
+        reject(tup, error)
+
     def recover(self) -> None:
-        if self.pending and self.clock() >= self.due_at:
+        if due := self.due_hooks():
             with self.running_hooks(), self.outside_of_call():
-                while self.pending:
-                    hook, error = self.pending[0]
+                for hook, error in due:
                     check_returned(self.component, NAME, hook(error))
-                    del self.pending[0]
+                    self.pending.remove((hook, error))
         self.wait_if_failing()
+
+    def listed_hooks(self) -> list[tuple[Hook, Exception]]:
+        return [entry for entry in self.pending if errors_of(entry[0]) is not None]
+
+    def due_hooks(self) -> list[tuple[Hook, Exception]]:
+        if self.clock() >= self.due_at:
+            return list(self.pending)
+        return [] if self.is_in_outage() else self.listed_hooks()
+
+    def is_in_outage(self) -> bool:
+        """The retry queue knows none in a sink, in a stateless topology, or with few keys. So calls are counted too."""
+        if self.outage or self.suspicious_calls > OUTAGE_ROWS:
+            return True
+        if self.retries is None or self.retries.queue.every_try_counts:
+            return False
+        detectors = list(self.retries.queue.detectors.values())  # the worker's loop may add one meanwhile
+        return any(detector.is_out for detector in detectors)
 
     def tick(self) -> Any:
         """Call `tick`, unless the hooks are failing."""
@@ -95,29 +134,48 @@ class Recovery:
             self.recover()
         return self.bolt.on_end()
 
-    def note_harmless(self, suspects: frozenset[type]) -> None:
-        self.harmless |= suspects
-        self.suspects -= suspects
+    def note_success(self, suspects: frozenset[type]) -> None:
+        self.suspicious_calls = 0
+        if suspects:
+            self.harmless |= suspects
+            self.suspects -= suspects
 
     def note_failure(self, error: BaseException, suspects: frozenset[type] = frozenset()) -> None:
-        """Schedule the hooks, unless the error only concerns a row or a rate limit. `suspects` preceded its call."""
+        """Schedule the hooks that run after this error. `suspects` preceded its call."""
         hooks = vars(error).pop(STEP_HOOKS, self.hooks)
-        if not isinstance(error, Exception) or isinstance(error, FailTuple):
-            return
         wait = RetryLater.of(error)
-        if wait is not None and (self.bolt.waits_for_outages or not wait.is_implied):
+        if not isinstance(error, Exception) or (wait is not None and wait.is_planned):
             return
-        if kind_of(error, self.policy.gives_up_on, self.policy.waits_out) is not ErrorKind.BAD_ROW:
-            others = [entry for entry in self.pending if entry[0] not in hooks]
-            self.pending = [*others, *[(hook, error) for hook in hooks]]
-            if hooks:
-                self.suspects |= {type(error)} - self.harmless
-            if hooks and suspects:
-                vars(error)[REPAIRED_AT] = self.due_at
+        if error in self.table_errors or error.__cause__ in self.table_errors:
+            return
+        kind = kind_of(error, self.policy.gives_up_on, self.policy.waits_out)
+        is_rate_limit = wait is not None and (self.bolt.waits_for_outages or not wait.is_implied)
+        is_unexplained = not (is_rate_limit or isinstance(error, FailTuple) or kind is ErrorKind.BAD_ROW)
+        if kind is ErrorKind.OUTAGE:
+            self.suspicious_calls += OUTAGE_ROWS
+        elif is_unexplained and (kind is ErrorKind.NETWORK or not self.has_state):
+            self.suspicious_calls += 1
+        for hook in hooks:
+            errors = errors_of(hook)
+            if is_unexplained if errors is None else is_listed(error, errors):
+                self.schedule(hook, error)
+        if is_unexplained and hooks and suspects:
+            vars(error)[REPAIRED_AT] = self.due_at
+
+    def schedule(self, hook: Hook, error: Exception) -> None:
+        """A hook that is limited to once a second gets only the latest error."""
+        is_unlisted = errors_of(hook) is None
+        if is_unlisted or self.is_in_outage():
+            self.pending = [entry for entry in self.pending if entry[0] != hook]
+        self.pending.append((hook, error))
+        self.suspects |= {type(error)} - self.harmless
+        self.has_unlisted_hook |= is_unlisted
 
     @contextmanager
     def running_hooks(self) -> Iterator[None]:
         """Record the result of the hooks in this block, and when they may run again."""
+        was_due = self.clock() >= self.due_at
+        self.is_running_hooks = True
         token = CURRENT_CALL.set(None)  # so that they cannot emit off the loop
         try:
             yield
@@ -134,18 +192,16 @@ class Recovery:
             self.outage = ""
             self.suspects = frozenset()
         finally:
+            self.is_running_hooks = False
             CURRENT_CALL.reset(token)
-        doublings = min(max(0, self.failures - 1), 10)
-        self.due_at = self.clock() + min(BACKOFF_MAX_S, INTERVAL_S * 2**doublings)
+        if was_due or self.failures:  # so that listed hooks never put off the others
+            doublings = min(max(0, self.failures - 1), 10)
+            self.due_at = self.clock() + min(BACKOFF_MAX_S, INTERVAL_S * 2**doublings)
 
     @contextmanager
     def outside_of_call(self) -> Iterator[None]:
         """Refuse emits and state in this block. The transaction of the next call has already begun."""
-        processor = self.task.processor
-        is_inline = not runs_off_loop(self.bolt)
-        switches: list[Any] = [self.task.emitter] if is_inline else []  # off the loop, CURRENT_CALL decides
-        if isinstance(processor, TransactionProcessor) and (is_inline or processor.time.waits_for_calls):
-            switches = [processor.emitter, processor.emitter.call]
+        switches = self.task.processor.call_switches(is_inline=not runs_off_loop(self.bolt))
         active = [switch for switch in switches if switch.active]
         for switch in active:
             switch.active = False
@@ -181,6 +237,16 @@ class AsyncRecovery(Recovery):
     async def call(self, callback: Callable[..., Any], *arguments: Any) -> Any:
         if self.pending:
             await self.recover_async()
+        try:
+            result = await self.call_counted(callback, arguments)
+        except Exception:
+            await self.recover_if_last()
+            raise
+        if self.pending:
+            await self.recover_if_last()
+        return result
+
+    async def call_counted(self, callback: Callable[..., Any], arguments: tuple[Any, ...]) -> Any:
         suspects = self.suspects
         self.open_calls += 1
         try:
@@ -189,25 +255,29 @@ class AsyncRecovery(Recovery):
             self.note_failure(error, suspects)
             raise
         else:
-            if suspects:
-                self.note_harmless(suspects)
+            self.note_success(suspects)
             return result
         finally:
             self.open_calls -= 1
             if not self.open_calls:
                 self.has_no_calls.set()
 
+    async def recover_if_last(self) -> None:
+        """Run the listed hooks when the last open call has ended, since no other call may follow."""
+        if not self.open_calls and not self.lock.locked() and self.listed_hooks():
+            with suppress(RetryLater):
+                await self.recover_async()
+
     async def recover_async(self) -> None:
         async with self.lock:
-            if self.pending and self.clock() >= self.due_at:
-                while self.open_calls:
-                    self.has_no_calls.clear()
-                    await self.has_no_calls.wait()
+            while self.open_calls and self.due_hooks():
+                self.has_no_calls.clear()
+                await self.has_no_calls.wait()
+            if due := self.due_hooks():
                 with self.running_hooks(), self.outside_of_call():
-                    while self.pending:
-                        hook, error = self.pending[0]
+                    for hook, error in due:
                         check_returned(self.component, NAME, await _awaited(hook(error)))
-                        del self.pending[0]
+                        self.pending.remove((hook, error))
         self.wait_if_failing()
 
     async def tick(self) -> Any:
@@ -223,34 +293,3 @@ class AsyncRecovery(Recovery):
 
 async def _awaited(result: object) -> Any:
     return await result if inspect.isawaitable(result) else result
-
-
-def install_recovery(local: LocalBolt, errors: UserErrors) -> None:
-    """Wrap all callbacks of a task that has been built."""
-    bolt = local.instance
-    task = local.runner
-    processor = task.processor
-    recovery = AsyncRecovery(local, errors) if has_async_callbacks(bolt) else Recovery(local, errors)
-    local.recovery = recovery
-    if isinstance(processor, SinkProcessor):
-        processor.write = partial(recovery.call, processor.write)
-    elif task.calls is not None and isinstance(runner := task.calls.runner, UntilAckRunner):
-        runner.execute = partial(recovery.call, runner.execute)
-    else:
-        task.callbacks.wrap(recovery.call)
-    if isinstance(processor, StagingSinkProcessor):
-        processor.publish = partial(recovery.call, processor.publish)
-    if isinstance(processor, TransactionProcessor):
-        timer_callbacks = processor.state.waits.callbacks
-        for name in timer_callbacks.keys() - {"sides_are_ready"}:
-            timer_callbacks[name] = partial(recovery.call, timer_callbacks[name])
-    if isinstance(bolt, MailboxBolt):
-        bind_methods(bolt, {"reject": partial(_reject, recovery, bolt.reject)})
-    # Not on the bolt itself, which may call these from other callbacks. A stateful bolt always ends on the loop.
-    if not (isinstance(bolt, StatefulBolt) and runs_off_loop(bolt)):
-        local.tick_receiver = SimpleNamespace(tick=recovery.tick, on_end=recovery.on_end)
-
-
-def _reject(recovery: Recovery, reject: Callable[..., None], tup: object, error: BaseException) -> None:
-    recovery.note_failure(error)
-    reject(tup, error)

@@ -96,6 +96,9 @@ class SinkProcessor(Processor):
         self.weight_of_batches = 0
         self.delays = Histogram()  # from reading a row to the end of the write of its result
 
+    def wrap_callbacks(self, wrapper: Callable[..., object]) -> None:
+        self.write = partial(wrapper, self.write)
+
     def count_batches(self) -> None:
         self.in_batches = self.weight_of_batches = 0
         for batch in self.batches:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from rainband.topology.components import Sink
@@ -24,6 +25,10 @@ class StagingSinkProcessor(SinkProcessor):
         self.has_staged = True  # a predecessor may have
         self.publish_at = AT_ONCE
         self.task.due_at = self.task.run_queue.now
+
+    def wrap_callbacks(self, wrapper: Callable[..., object]) -> None:
+        SinkProcessor.wrap_callbacks(self, wrapper)
+        self.publish = partial(wrapper, self.publish)
 
     @property
     def waits_for_end(self) -> bool:

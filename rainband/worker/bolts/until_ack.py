@@ -17,6 +17,15 @@ from rainband.worker.tasks.binding import bind_methods
 from rainband.worker.tasks.instruments import Instruments
 
 
+class UntilAckProcessor(ConcurrentProcessor):
+    """Its callback is `UntilAckRunner.begin`, which catches the errors of the user's `execute`."""
+
+    runner: UntilAckRunner
+
+    def wrap_callbacks(self, wrapper: Callable[..., object]) -> None:
+        self.runner.execute = partial(wrapper, self.runner.execute)
+
+
 class UntilAckRunner:
     """A CallRunner that starts calls on the loop. `open` has those that have not ended, oldest first.
 
