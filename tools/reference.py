@@ -19,7 +19,7 @@ from typing import Any, is_typeddict
 
 import click
 
-from rainband import beam
+from rainband import Bolt, beam
 from rainband.cli.main import rainband as commands
 from rainband.config.options import COMPONENT, DAEMON, OPTIONS, TOPOLOGY
 from rainband.records.descriptions import describe_fields, parse_classes, read_attribute_docstrings
@@ -85,8 +85,10 @@ and the adapters for Storm components.
 In all signatures, `tup` is a [Tuple](api/rainband.md#tuple), `tups` is a batch of them, and `context` describes the
 running task. `Seconds` is a number or a `timedelta`. A callback whose return type is `Returned` may be `async`.
 `**options: Unpack[Name]` accepts the optional keyword arguments that are listed under that name.
+Single capital letters are type variables, such as `K` for keys, and `T` and `V` for elements.
 A row is *safe* once it is part of a completed checkpoint or, in a stateless topology, once it has been acked."""
-# The type aliases in signatures: the module that defines each, and what it stands for.
+# The type aliases in signatures: the module that defines each, and what it stands for. Each has an entry on the page of
+# its package.
 ALIASES = {
     "Address": ("streams.steps", "A component and one of its streams."),
     "Condition": ("patterns.pattern", "A function of an element, and optionally of the partial match."),
@@ -98,12 +100,40 @@ ALIASES = {
     "LogLevel": ("records.questions", "The name of a logging level."),
     "Message": ("sources.feeds.websocket", "A WebSocket message. A dict is sent as JSON."),
     "Outputs": ("topology.streams", "The fields of the default stream, or those of each stream by name."),
+    "Parallelism": ("streams.steps", 'A number of executors, or "source" for one task per task of the source.'),
     "Rate": ("topology.limits", "Calls per second, or several such limits."),
     "ReasonOf": ("sinks.refusals", "A function that returns why a row is bad, or None if the error is not its fault."),
+    "Returned": ("topology.components", "The result of a callback: None, or the coroutine of an `async def`."),
     "Row": ("formats.fields", "The values of a row, in the order of its fields."),
+    "Seconds": ("durations", "A duration: a number of seconds, or a timedelta."),
     "Sources": ("local.cluster", "The rows that replace each spout, by name."),
     "Span": ("windows.kinds", "The start and end of a window, in seconds since 1970."),
     "Times": ("patterns.pattern", "A number of elements, or a range (min, max)."),
+}
+# Other types in signatures, whose members mostly serve the runtime: the page of each, and what users need to know.
+OPAQUE_TYPES = {
+    "Adder": ("rainband", "The fast path on which built-in aggregates emit a key and a number. Use `emit` instead."),
+    "Assignment": ("records", "Where a topology runs: each of its `placements` has an `executor` and a `slot`."),
+    "Checkpoint": ("records", "The list of files in a checkpoint or savepoint, taken `at` this time since 1970."),
+    "Encoded": ("sinks", "A type variable for whatever the function `encode` returns."),
+    "Engine": ("testing", "The daemons and workers inside a `LocalCluster`. Its members may change in any release."),
+    "Keys": ("rainband", "A cluster's key pair, which `rainband.messaging.keys.cluster_keys(directory)` loads."),
+    "LiveView": ("rainband", "A topology's display in a notebook. Call `stop()` to end its updates."),
+    "Model": ("sources", "A type variable for the class that is passed as `of`, which types a stream's elements."),
+    "Outline": ("records", "The steps of a SQL script and their components, which the web UI draws."),
+    "Request": ("records", "A message to Nimbus: one of the classes in `rainband.records.requests`."),
+    "Response": ("records", "Nimbus's answer to a [Request](records.md#request)."),
+    "Room": ("sources", "The result of `PushSource.put`. Await it to wait until the job has nearly reached that row."),
+    "Select": ("sources", "A query built with SQLAlchemy's `select`."),
+    "StateDeclaration": ("rainband", "The base class of [State](rainband.md#state) and the other kinds of state."),
+    "StateReader": ("rainband", "Reads one component's state: `of_keys(keys)` for some keys, and `scan()` for all."),
+    "Submission": ("records", "The `fingerprint` that `submit --if-changed` compares, and the names used by `--once`."),
+    "SubmittedTopology": ("testing", "A local cluster's record of a submit, which includes the `topology` itself."),
+    "Token": ("records", "A string that identifies a request."),
+    "WorkerHeartbeat": (
+        "records",
+        "A worker's latest report, including its `host`, `port`, `pid`, `state`, `cpu_s` and `rss_bytes`.",
+    ),
 }
 ABOUT = {
     "rainband": "Spouts, bolts, state, joins, and the cluster client.",
@@ -129,8 +159,13 @@ def api() -> dict[str, list[str]]:
         places |= {value: (page, value.__name__) for value in map(resolve_name, paths)}
     links = {value: f"{page}.md#{name.lower()}" for value, (page, name) in places.items()}
     entries: dict[str, dict[str, list[str]]] = {page_of(name): {} for name in PAGES}
+    types = dict(describe_types())
     for value, (page, name) in places.items():
         entries[page][name] = list(entry(name, value, links))
+        entries[page][name].append(link_types(entries[page][name], types))
+    for name, (page, paragraphs) in types.items():
+        assert name not in entries[page], f"{name} has two entries on the page {page}"
+        entries[page][name] = [f"## {name}", *paragraphs]
     entries["beam"] = beam_entries()
     index = ["# API", INTRODUCTION]
     found = {"api": index}
@@ -140,17 +175,28 @@ def api() -> dict[str, list[str]]:
         index += [f"## [{title}](api/{page}.md)", about]
         index.append(", ".join([f"[`{name}`](api/{page}.md#{name.lower()})" for name in sorted(names)]))
         found[f"api/{page}"] = [f"# {title}", about, *[part for name in sorted(names) for part in names[name]]]
-    index += ["## Type aliases", "\n".join(describe_aliases())]
     return found
 
 
-def describe_aliases() -> Iterator[str]:
-    """Yield a list item for each type alias, with its definition from the source."""
+def describe_types() -> Iterator[tuple[str, tuple[str, list[str]]]]:
+    """Yield the name, page and paragraphs of each type that signatures mention, but that no package exports."""
     for name, (module, description) in ALIASES.items():
         statements = ast.parse(inspect.getsource(import_module(f"rainband.{module}"))).body
-        assignments = [node for node in statements if isinstance(node, ast.Assign)]
-        (definition,) = [node for node in assignments if ast.unparse(node.targets[0]) == name]
-        yield f"- `{ast.unparse(definition)}`: {description}"
+        assignments = [node for node in statements if isinstance(node, ast.Assign | ast.AnnAssign)]
+        (value,) = [node.value for node in assignments if re.match(rf"{name}\b", ast.unparse(node))]
+        package = module.partition(".")[0]
+        page = package if package in (*LIBRARIES, "records") else "rainband"
+        yield name, (page, [f"```python3\n{name} = {ast.unparse(value)}\n```", description])
+    for name, (page, description) in OPAQUE_TYPES.items():
+        yield name, (page, [description])
+
+
+def link_types(paragraphs: Sequence[str], types: dict[str, tuple[str, list[str]]]) -> str:
+    """A sentence with links to those of `types` that an entry's signatures mention, because code cannot have links."""
+    signatures = " ".join([paragraph for paragraph in paragraphs if paragraph.startswith("```python3")])
+    names = set(re.findall(r"\w+", signatures)) & types.keys() - {"Returned", "Seconds"}  # the index explains those
+    linked = [f"[{name}]({types[name][0]}.md#{name.lower()})" for name in sorted(names)]
+    return f"Types: {', '.join(linked)}." if linked else ""
 
 
 def page_of(module: str) -> str:
@@ -190,16 +236,24 @@ def beam_entries() -> dict[str, list[str]]:
 
 
 def of_options(kind: type, links: dict[object, str]) -> Iterator[str]:
-    """A TypedDict of keyword arguments: its own keys, and links to the ones that it extends."""
-    if keys := declared_types(kind):
-        yield as_code(kind.__name__, f"({', '.join([name + hint for name, hint in keys.items()])})")
+    """A TypedDict of keyword arguments, with the keys and descriptions of all those that it extends."""
+    bases = option_bases(kind)
+    keys = {name: hint for base in [kind, *bases] for name, hint in declared_types(base).items()}
+    yield as_code(kind.__name__, f"({', '.join([name + hint for name, hint in keys.items()])})")
     yield text_of(kind)
-    definition = parse_classes(kind.__module__)[kind.__name__]
-    bases = [vars(import_module(kind.__module__))[ast.unparse(base)] for base in definition.bases]
-    if extended := [f"[{base.__name__}]({links[base]})" for base in bases if base in links]:
-        yield f"Includes the options of {' and '.join(extended)}."
-    texts = dict(attribute_docstrings(kind))
-    yield bullets({name: keys[name] for name in texts}, texts, described_in="")
+    for base in bases:
+        if text := re.sub(r"^(The o|O)ptions [^.]*\.\s*", "", text_of(base)):
+            yield f"From [{base.__name__}]({links[base]}): {text}"
+    texts = {name: text for base in [*Bolt.__mro__[-2::-1], *bases, kind] for name, text in attribute_docstrings(base)}
+    yield bullets({name: hint for name, hint in keys.items() if name in texts}, texts, described_in="")
+
+
+def option_bases(kind: type) -> list[type]:
+    """All TypedDicts that `kind` extends, nearest first. Python 3.11 does not keep them."""
+    namespace = vars(import_module(kind.__module__))
+    named = [namespace[ast.unparse(base)] for base in parse_classes(kind.__module__)[kind.__name__].bases]
+    direct = list(filter(is_typeddict, named))
+    return list(dict.fromkeys([*direct, *[indirect for base in direct for indirect in option_bases(base)]]))
 
 
 def of_record(kind: type, links: dict[object, str]) -> Iterator[str]:

@@ -32,9 +32,11 @@ from rainband.beam.updates import Update, note_for_updates
 class RainbandOptions(PipelineOptions):  # type: ignore[misc]
     """The pipeline options of the runner.
 
-    --rainband_nimbus lists the Nimbus addresses of a cluster; without it, the job runs in this process.
-    --rainband_workers is the number of workers (default: 1). --rainband_config sets a rainband setting as KEY=VALUE,
-    and may be repeated. The runner also honors --job_name, --update, --transform_name_mapping and --requirements_file.
+    - `--rainband_nimbus`: The Nimbus addresses of a cluster. Without it, the job runs in this process.
+    - `--rainband_workers`: The number of workers (default: 1).
+    - `--rainband_config`: A rainband setting as KEY=VALUE. It may be repeated.
+
+    The runner also honors `--job_name`, `--update`, `--transform_name_mapping` and `--requirements_file`.
     """
 
     @classmethod

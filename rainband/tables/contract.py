@@ -41,6 +41,14 @@ class ServerTable:
 
     `name` is the table's name, and `of` is an optional model for its rows. It connects on the first lookup, and
     reconnects after a failure. Each task has its own copy.
+
+    >>> class Plans(ServerTable):
+    ...     def find(self, keys):
+    ...         plans = {17: "fiber", 18: "cable"}  # a real table asks its server once for all keys
+    ...         return [(key, {"plan": plans[key]}) for key in keys if key in plans]
+    >>> orders = StreamBuilder("orders").source([{"customer": 17}, {"customer": 19}])
+    >>> [joined.right for joined in run_stream(orders.enrich(Plans("plans"), on="customer"), real=["*"])]
+    [{'plan': 'fiber'}, None]
     """
 
     def __init__(self, name: str, of: type[Any] | None = None) -> None:
@@ -57,7 +65,10 @@ class ServerTable:
         """Close the connection."""
 
     def find(self, keys: Sequence[Any]) -> Found:
-        """Return all rows for `keys`, which are distinct and never None. Raises TableUnavailable."""
+        """Return a list of (key, row) pairs for `keys`, which are distinct and never None. Raises TableUnavailable.
+
+        A row is a dict, or an exception that dead-letters the elements with that key. Omit keys that have no row.
+        """
         raise NotImplementedError
 
     def __call__(self, keys: Sequence[Any]) -> dict[Any, Any]:

@@ -4,7 +4,10 @@ This reads the generated pages; test_docs.py checks that they are up to date. To
 run `make docs`.
 """
 
+import builtins
+import collections.abc
 import re
+import typing
 from pathlib import Path
 
 import pytest
@@ -14,13 +17,10 @@ EXAMPLE = re.compile(r"```pycon\n.*?```", re.DOTALL)
 SIGNATURE = re.compile(r"```python3\n([\w.]+)(.*?)```", re.DOTALL)
 PARAMETER = re.compile(r"[(,]\s*\**(\w+): ")
 UNDESCRIBED_FIELD = re.compile(r"^- `(\w+)[^`]*`$", re.MULTILINE)
-GENERATED_PARAGRAPH = ("- `", "Subclass of ", "Includes the options of ")
+GENERATED_PARAGRAPH = ("- `", "Subclass of ", "From [", "Types: ")
 REMARK = re.compile(r"(It|They|Its|Their|Otherwise|Without|Not|Raises)\b")
 DESCRIBED_ONCE = {"tup", "tups", "context", "message", "fix"}  # in the introduction, or by RainbandError
-# Python's own types, an alias of str, and classes that mostly serve the runtime.
-WITHOUT_ENTRY = {"Any", "Iterator", "None", "Token"}
-WITHOUT_ENTRY |= {"Assignment", "Checkpoint", "WorkerHeartbeat"}
-WITHOUT_ENTRY |= {"LiveView", "Response", "StateReader", "SubmittedTopology"}
+PYTHONS_TYPES = {*dir(builtins), *dir(typing), *dir(collections.abc), "Path", "PathLike", "Pattern"}
 
 
 def names_in_code(text):
@@ -55,12 +55,17 @@ def test_every_name_parameter_and_field_is_described(page):
     assert list(find_gaps(page.read_text())) == []
 
 
-def test_every_result_of_the_client_has_an_entry():
+def test_every_type_has_an_entry():
     text = "".join(page.read_text() for page in PAGES)
-    results = re.findall(r"```python3\n(?:Client|Running|LocalCluster|LocalRunning)\.[^`]* -> (.*)", text)
-    fields = re.findall(r"(?m)^- `\w+: ([^`]*)`", next(page for page in PAGES if page.stem == "records").read_text())
-    classes = set(re.findall(r"\b[A-Z]\w+", " ".join(results + fields)))
-    assert classes - set(re.findall(r"(?m)^## (\w+)", text)) == WITHOUT_ENTRY
+    code = [signature for _, signature in SIGNATURE.findall(text)] + re.findall(r"(?m)^- `\w+: ([^`=]*)", text)
+    types = set(re.findall(r"\b[A-Z]\w+", re.sub(r"'[^']*'", "", " ".join(code))))  # single letters are variables
+    assert types - PYTHONS_TYPES - set(re.findall(r"(?m)^## (\w+)", text)) == set()
+
+
+def test_options_list_those_that_they_inherit():
+    streams = next(page for page in PAGES if page.stem == "streams").read_text()
+    entry = streams.partition("\n## KeyedOptions\n")[2].partition("\n## ")[0]
+    assert {"keep_mb", "max_in_flight", "name", "max_retries", "cpu"} <= set(PARAMETER.findall(entry))
 
 
 def test_each_kind_of_gap_is_found():

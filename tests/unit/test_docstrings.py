@@ -10,7 +10,7 @@ from types import ModuleType
 import pytest
 
 PACKAGE = Path(__file__).resolve().parents[2] / "rainband"
-LIBRARIES = ("", ".aggregates", ".formats", ".patterns", ".sinks", ".sources", ".streams")
+LIBRARIES = ("", ".aggregates", ".formats", ".patterns", ".sinks", ".sources", ".streams", ".tables")
 # The 30 that the README, the guide and the examples use most, and the stream API's `write` and `map_with_state`.
 MOST_USED = (
     "Tuple", "TopologyBuilder.set_bolt", "Bolt.emit", "TopologyBuilder.create_topology", "TopologyBuilder",
