@@ -14,6 +14,7 @@ from rainband.formats.fields import Decoded, Row, attempt
 from rainband.sources.contract import Block
 from rainband.sources.deletions import Tombstone
 from rainband.topology.event_times import watching_repeated_hours
+from rainband.topology.row_times import RowTime
 
 PLAINLY_SECONDS = 1e10
 
@@ -36,7 +37,7 @@ class Dating:
         """The time of each record, or None if the spout has none. A row whose time is none is replaced by its error."""
         if not self.is_dated:
             return None
-        if self.place is None and block.times is not None:
+        if self.place is None and block.times is not None and not isinstance(self.method, RowTime):
             return block.times()
         if self.place is not None and isinstance(times := attempt(self._of_column, rows), list):
             self.previous = times[-1] if times else self.previous
@@ -53,7 +54,7 @@ class Dating:
 
     def _undated(self, row: Any, error: Exception) -> tuple[Decoded, float | None]:
         """What becomes of a row whose time cannot be read, and its time."""
-        if self.place is not None and type(row[self.place]) is Tombstone:
+        if type(row[self.place or 0]) is Tombstone:
             return row, self.previous
         if self.place is None or not _is_missing(row[self.place]):
             return error, None

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from math import floor, inf
@@ -81,7 +81,7 @@ class GeneratedSpout(SourceSpout[Model]):
         choices: Mapping[str, Sequence[Any] | str] | None = None,
         outputs: Sequence[str] = (),
         of: type[Model] | None = None,
-        event_time: str | EventTime | None = None,
+        event_time: str | EventTime | Callable[..., object] | None = None,
     ) -> None:
         if rate is not None and not (type(rate) in (int, float) and 0 < rate < inf):
             raise UsageError(f"GeneratedSpout: rate is {rate!r:.80}", "Use a positive number of rows per second")
@@ -100,6 +100,7 @@ class GeneratedSpout(SourceSpout[Model]):
                 f"GeneratedSpout: choices has {min(unknown)!r}, which is not a field", f"Use one of {known}"
             )
         how = EventTime(event_time) if isinstance(event_time, str) else event_time
+        how = how if isinstance(how, EventTime) else None
         source.fields = {one.key: PlausibleField(one, seed, choices.get(one.name), how) for one in fields}
         times = [one.name for one in source.fields.values() if one.is_moment and one.name in self.default_fields()]
         if self.event_time is None and times:

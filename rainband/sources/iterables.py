@@ -53,7 +53,7 @@ class IterableSpout(SourceSpout[Model]):
         outputs: Sequence[str] = (),
         of: type[Model] | None = None,
         format: Format | None = None,
-        event_time: str | EventTime | None = None,
+        event_time: str | EventTime | Callable[..., object] | None = None,
         repeatable: bool = False,
     ) -> None:
         _refuse_queue(items)

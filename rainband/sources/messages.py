@@ -55,7 +55,7 @@ class MessageSpout(SourceSpout[Model]):
         of: type[Model] | None,
         format: Format | None,
         metadata: Sequence[str],
-        event_time: str | EventTime | None,
+        event_time: str | EventTime | Callable[..., object] | None,
     ) -> None:
         who = type(self).__name__
         if not (outputs or of or self.outputs):

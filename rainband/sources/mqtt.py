@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
 from operator import attrgetter
@@ -46,7 +46,7 @@ class MqttSpout(MessageSpout[Model]):
         of: type[Model] | None = None,
         format: Format | None = None,
         metadata: Sequence[str] = (),
-        event_time: str | EventTime | None = None,
+        event_time: str | EventTime | Callable[..., object] | None = None,
         client_id: str = "",
         session_s: int | timedelta = WEEK_S,
         in_flight: int | None = None,

@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any
 from weakref import WeakValueDictionary
 
-from rainband import EventTime, TopologyContext, UsageError, Wakeup
+from rainband import EventTime, TopologyContext, Tuple, UsageError, Wakeup
 from rainband.formats import Decoder, Fields
 from rainband.sources.contract import Block, Reader, Source, SourceContext
 from rainband.sources.iterables import AsTheyAre
@@ -42,7 +42,7 @@ class PushSource(SourceSpout[Model]):
         *,
         outputs: Sequence[str] = (),
         of: type[Model] | None = None,
-        event_time: str | EventTime | None = None,
+        event_time: str | EventTime | Callable[..., object] | None = None,
         size: int = 1000,
     ) -> None:
         if type(size) is not int or size < 1:
@@ -51,7 +51,13 @@ class PushSource(SourceSpout[Model]):
         self.is_whole = not outputs and of is None
         super().__init__(Pushed(self.buffer), outputs=("value",) if self.is_whole else outputs, of=of)
         if event_time is not None:
-            self.event_time = partial(_time_of, event_time) if self.is_whole else event_time
+            self._set_event_time(event_time)
+
+    def _set_event_time(self, event_time: Any) -> None:
+        self.event_time = partial(_time_of, event_time) if self.is_whole and not callable(event_time) else event_time
+
+    def _element_of(self, row: Tuple) -> Any:
+        return row[0] if self.is_whole else super()._element_of(row)
 
     def put(self, row: Any) -> Room:
         """Pass `row` to the job, blocking while more than `size` rows are unread. In a coroutine, `await` it.

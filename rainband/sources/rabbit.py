@@ -38,7 +38,7 @@ class RabbitSpout(MessageSpout[Model]):
         of: type[Model] | None = None,
         format: Format | None = None,
         metadata: Sequence[str] = (),
-        event_time: str | EventTime | None = None,
+        event_time: str | EventTime | Callable[..., object] | None = None,
         prefetch: int = 10_000,
         tls: Mapping[str, str] | None = None,
     ) -> None:

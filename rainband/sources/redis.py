@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -47,7 +47,7 @@ class RedisStreamSpout(MessageSpout[Model]):
         format: Format | None = None,
         field: str = "data",
         metadata: Sequence[str] = (),
-        event_time: str | EventTime | None = None,
+        event_time: str | EventTime | Callable[..., object] | None = None,
         start: str | datetime = "earliest",
         tls: Mapping[str, str] | None = None,
     ) -> None:

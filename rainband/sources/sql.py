@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter, deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from hashlib import blake2b
@@ -63,7 +63,7 @@ class SqlSpout(SourceSpout[Model]):
         secret: str = "",
         outputs: Sequence[str] = (),
         of: type[Model] | None = None,
-        event_time: str | EventTime | None = None,
+        event_time: str | EventTime | Callable[..., object] | None = None,
         growing: str | Sequence[str] = (),
         poll_s: Seconds = 1.0,
     ) -> None:

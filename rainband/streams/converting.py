@@ -11,6 +11,7 @@ import msgspec
 from rainband import Tuple
 from rainband.bad_values import bad_value
 from rainband.formats import Decoder, Fields
+from rainband.models import set_fields
 
 
 class ModelConverter:
@@ -59,11 +60,7 @@ def remade(of: Any, parameters: Sequence[str], /, **values: Any) -> Any:
 
     That code runs again, because it may set other attributes. But it must not change a field a second time.
     """
-    made = of(**{name: values[name] for name in parameters})
-    set_field = msgspec.structs.force_setattr if isinstance(made, msgspec.Struct) else object.__setattr__
-    for name, value in values.items():
-        set_field(made, name, value)
-    return made
+    return set_fields(of(**{name: values[name] for name in parameters}), values)
 
 
 def validated(of: Any, keys: Mapping[str, str], /, **values: Any) -> Any:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
@@ -83,7 +83,7 @@ def run_bolt(
     fields: Sequence[str] | None = None,
     component: str = "source",
     key: Sequence[str] | None = None,
-    event_time: str | EventTime | None = None,
+    event_time: str | EventTime | Callable[..., object] | None = None,
     ticks: int = 0,
     config: Mapping[str, object] | None = None,
     timeout_s: Seconds = TIMEOUT_S,
@@ -183,7 +183,7 @@ def topology_around(
     component: str,
     config: Mapping[str, object],
     key: Sequence[str] | None,
-    event_time: str | EventTime | None,
+    event_time: str | EventTime | Callable[..., object] | None,
 ) -> Topology:
     """A topology with a spout that emits `rows`, and with `bolt`. Neither of them is pickled."""
     names = tuple(fields) if fields is not None else tuple([f"value{n}" for n in range(len(rows[0]) if rows else 1)])

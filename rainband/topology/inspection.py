@@ -26,6 +26,7 @@ from rainband.topology.components import (
 )
 from rainband.topology.event_times import field_of
 from rainband.topology.failure_hooks import failure_hooks
+from rainband.topology.row_times import accepts
 from rainband.topology.state import declarations_of
 from rainband.topology.stateful import awaits
 
@@ -150,13 +151,15 @@ def _problems_of_callback(component: Component, name: str) -> Iterator[str]:
 def problems_of_event_time(event_time: object, fields: Collection[str]) -> list[str]:
     """What is wrong with the `event_time` of a spout that has these fields in its streams."""
     event_time = field_of(event_time)
+    if callable(event_time) and not (accepts(event_time, 1) or accepts(event_time, 2)):
+        return ["event_time takes neither (row) nor (values, stream). In a class, define event_time(self, row)"]
     if event_time is None or callable(event_time) or event_time in fields:
         return []
     if isinstance(event_time, str):
         close = get_close_matches(event_time, fields, 1)
         fix = f"did you mean {close[0]!r}?" if close else f"choose one of {', '.join(map(repr, fields))}"
         return [f"event_time is {event_time!r:.80}, but no stream has that field: {fix}"]
-    return [f"event_time is {event_time!r:.80}: name a field, or define event_time(self, values, stream)"]
+    return [f"event_time is {event_time!r:.80}: name a field, or use a function of the row"]
 
 
 def _can_be_called(component: Component, name: str) -> bool:

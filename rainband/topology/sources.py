@@ -17,6 +17,7 @@ from rainband.topology.context import TopologyContext
 from rainband.topology.declared import DeclaredComponent
 from rainband.topology.event_times import field_of, seconds_of
 from rainband.topology.inspection import REPORTS_ONLY
+from rainband.topology.row_times import event_time_of
 from rainband.topology.streams import DEFAULT, Outputs
 
 
@@ -60,7 +61,7 @@ class FixedReliableRows(FixedRows, ReliableSpout):
 def fixed_rows(spout: DeclaredComponent, rows: Sequence[object] | Mapping[str, Any]) -> DeclaredComponent:
     """Replace a declared spout by one that emits `rows`. Raises InvalidTopology if they do not fit its streams."""
     original = spout.snapshot.original
-    event_time = getattr(original, "event_time", None)
+    event_time = event_time_of(original, spout.id, spout.streams)
     flat = _flat(spout, rows if isinstance(rows, Mapping) else {DEFAULT: rows}, event_time)
     outputs = getattr(original, "outputs", ())
     source = FixedRows(flat, outputs)

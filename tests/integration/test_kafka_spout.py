@@ -80,7 +80,24 @@ def test_it_conforms_with_a_pattern_of_topics(broker):
     check_source(spout, [[n] for n in range(11)] * 2, bad=2, add_row=add_row)
 
 
-@pytest.mark.parametrize("event_time", [None, "at"])
+class Decoding(KafkaSpout):
+    def decode(self, message):
+        return [json.loads(message.value())["n"]]
+
+
+@pytest.mark.parametrize("kind", [KafkaSpout, Decoding])
+def test_a_function_of_the_row_replaces_the_timestamps(broker, cluster, kind):
+    topic = Topic(broker)
+    topic.send([1, 2])
+    builder = StreamBuilder("dated")
+    spout = kind(topic.name, servers=topic.servers, outputs=["n"], event_time=lambda row: row["n"] * 60)
+    builder.source(spout).map(lambda row: row.time).to("written", waiting.Written())
+    waiting.WRITTEN.clear()
+    cluster.submit(builder.create_topology()).wait_until(lambda _: len(waiting.written()) == 2, 60)
+    assert waiting.written() == [(60,), (120,)]
+
+
+@pytest.mark.parametrize("event_time", [None, "at", lambda row: row["at"] + 0])
 def test_a_tombstone_removes_its_key_from_the_table_of_a_lookup(broker, cluster, event_time):
     topic = Topic(broker)
     for number in range(3):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import socket
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
 from math import inf
 from typing import Any
@@ -92,7 +92,7 @@ class FeedSpout(MessageSpout[Model]):
         of: type[Model] | None,
         format: Format | None,
         metadata: Sequence[str],
-        event_time: str | EventTime | None,
+        event_time: str | EventTime | Callable[..., object] | None,
     ) -> None:
         names = Fields((), of).names if of is not None else outputs or self.default_fields()
         format = format or (Lines() if tuple(names) in ((), ("line",)) else Json())

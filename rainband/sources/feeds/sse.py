@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from operator import attrgetter
 from typing import Any, ClassVar
 
@@ -52,7 +52,7 @@ class SseSpout(FeedSpout[Model]):
         of: type[Model] | None = None,
         format: Format | None = None,
         metadata: Sequence[str] = (),
-        event_time: str | EventTime | None = None,
+        event_time: str | EventTime | Callable[..., object] | None = None,
         timeout_s: Seconds | None = None,
         max_bytes: int = MESSAGE_BYTES,
         tls: Mapping[str, str] | None = None,

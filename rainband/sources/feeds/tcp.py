@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import socket
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from itertools import repeat
 from typing import Any
 
@@ -45,7 +45,7 @@ class SocketSpout(FeedSpout[Model]):
         outputs: Sequence[str] = (),
         of: type[Model] | None = None,
         format: Format | None = None,
-        event_time: str | EventTime | None = None,
+        event_time: str | EventTime | Callable[..., object] | None = None,
         timeout_s: Seconds | None = None,
         max_bytes: int = MESSAGE_BYTES,
     ) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from threading import Event, Thread
 from typing import Any
@@ -65,7 +65,7 @@ class WebSocketSpout(FeedSpout[Model]):
         outputs: Sequence[str] = (),
         of: type[Model] | None = None,
         format: Format | None = None,
-        event_time: str | EventTime | None = None,
+        event_time: str | EventTime | Callable[..., object] | None = None,
         timeout_s: Seconds | None = None,
         max_bytes: int = MESSAGE_BYTES,
         tls: Mapping[str, str] | None = None,

@@ -6,7 +6,7 @@ import codecs
 import io
 import json
 import os
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import closing
 from typing import IO, Any, Self
 
@@ -72,7 +72,7 @@ class FileSpout(SourceSpout[Model]):
         outputs: Sequence[str] = (),
         of: type[Model] | None = None,
         format: Format | None = None,
-        event_time: str | EventTime | None = None,
+        event_time: str | EventTime | Callable[..., object] | None = None,
         follow: bool = False,
         encoding: str | None = None,
         errors: str = "strict",
@@ -119,6 +119,11 @@ class FileSpout(SourceSpout[Model]):
                 raise UsageError("FileSpout: standard input has no path", "Leave out metadata")
             self.outputs = with_metadata("FileSpout", self.outputs, metadata, ["path"])
             self._metadata = tuple(metadata)
+
+    def _set_event_time(self, event_time: Any) -> None:
+        if self._has_changes:
+            _check_changes(self._paths, self._format, event_time)
+        super()._set_event_time(event_time)
 
     def _add_change_fields(self) -> None:
         self.outputs = self.outputs or ("value",)

@@ -38,6 +38,7 @@ class Messages:
 
     context: SourceContext
     marks_tombstones = False
+    calls_event_time = True  # unless it is a function of the row, which `Dating` calls
 
     def __init__(self, metadata: Sequence[str], tombstones: bool, spout: Any) -> None:
         self.metadata = [METADATA[name] for name in metadata]
@@ -89,7 +90,7 @@ class Messages:
         if isinstance(values, str | bytes) or not isinstance(values, Sequence | Exception | None):
             values = TypeError(f"decode() returned {values!r:.80}, which is not a list of values")
         row = with_parts(self.metadata, tuple(values) if isinstance(values, Sequence) else values, message)
-        time = attempt(self._time_of, row) if isinstance(row, tuple) and callable(spout.event_time) else None
+        time = attempt(self._time_of, row) if isinstance(row, tuple) and self.calls_event_time else None
         times.append(None if isinstance(time, Exception) else time)
         return time if isinstance(time, Exception) else row
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from copy import copy
 from datetime import UTC, datetime
 from typing import Any, Self
@@ -25,6 +25,7 @@ from rainband.sources.kafka.spreading import SpreadSource
 from rainband.sources.kafka.watching import COMMITTED, EARLIEST, LATEST, End, Subscription
 from rainband.sources.messages import with_metadata
 from rainband.sources.spout import Model, SourceSpout
+from rainband.topology.row_times import takes_row
 
 HISTORY = " history"  # ends the name of the note with the rest of a position, which earlier releases did not store
 SECONDS_MAX = 1e11  # a larger time is probably in milliseconds
@@ -83,7 +84,7 @@ class KafkaSpout(SourceSpout[Model]):
         format: Format | None = None,
         metadata: Sequence[str] = (),
         tombstones: bool = False,
-        event_time: str | EventTime | None = None,
+        event_time: str | EventTime | Callable[..., object] | None = None,
         start: str | float | datetime = EARLIEST,
         end: float | datetime | None = None,
         group: str = "",
@@ -128,8 +129,10 @@ class KafkaSpout(SourceSpout[Model]):
 
     def make_source(self) -> Source:
         has_code = getattr(self.decode, "__func__", None) is not KafkaSpout.decode
-        has_method = callable(self.event_time) and getattr(self.event_time, "__func__", None) is not written_at
+        takes_values = callable(self.event_time) and not takes_row(self.event_time)
+        has_method = takes_values and getattr(self.event_time, "__func__", None) is not written_at
         messages = Messages(self.__metadata, self.__tombstones, self if has_code or has_method else None)
+        messages.calls_event_time = takes_values
         messages.marks_tombstones = self.__marks_tombstones
         subscription = Subscription(*_topics(self.topic), self.start, in_seconds(self.follow_s), self.__end)
         settings = {"bootstrap.servers": self.servers, **self.settings}

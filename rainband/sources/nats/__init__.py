@@ -5,7 +5,7 @@ Its positions are stored in the checkpoints, so it needs no durable consumer and
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -51,7 +51,7 @@ class NatsSpout(MessageSpout[Model]):
         of: type[Model] | None = None,
         format: Format | None = None,
         metadata: Sequence[str] = (),
-        event_time: str | EventTime | None = None,
+        event_time: str | EventTime | Callable[..., object] | None = None,
     ) -> None:
         if not is_valid_subject(stream) or set(stream) & set(".*>/\\"):
             raise UsageError(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import ip_address
@@ -44,7 +44,7 @@ class WebhookSpout(MessageSpout[Model]):
         of: type[Model] | None = None,
         format: Format | None = None,
         metadata: Sequence[str] = (),
-        event_time: str | EventTime | None = None,
+        event_time: str | EventTime | Callable[..., object] | None = None,
         max_bytes: int = 1 << 20,
         in_flight: int = 500,
         tls: Mapping[str, str] | None = None,

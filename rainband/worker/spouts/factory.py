@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 from rainband.topology.components import ReliableSpout, overrides
 from rainband.topology.context import TopologyContext
 from rainband.topology.event_times import watching_repeated_hours
+from rainband.topology.row_times import event_time_of
 from rainband.watermarks.progress import SpoutProgress
 from rainband.worker.flow.emitters import SpoutEmitter
 from rainband.worker.flow.task_setup import TaskSetup
@@ -37,11 +38,12 @@ class SpoutFactory:
         pending_max = context.config["topology.max.spout.pending"]
         timeout_s = float(context.config["topology.message.timeout.secs"])
         self.limit = PendingLimit(pending_max, timeout_s, wiring.run_queue.now, wiring.plan.levels, wiring.burst)
+        event_time = event_time_of(instance, context.component, wiring.plan.components[context.component].streams)
         self.emitter = SpoutEmitter(
             setup,
             wiring.pending_trees(setup.task),
             wall=wiring.wall,
-            event_time=watching_repeated_hours(instance.event_time, context.report_notice),
+            event_time=watching_repeated_hours(event_time, context.report_notice),
             # A source that knows of unread rows is not idle, even if it emits nothing right now.
             progress=SpoutProgress(float(instance.idle_s), getattr(instance, "unread", None)),
             ignores_future=not wiring.virtual,  # event times cannot be compared with a virtual clock
