@@ -71,7 +71,7 @@ def _colliding_topic(admin: Any, name: str) -> str:
 
 def _rules_of(admin: Any, topic: str) -> TopicRules:
     (answer,) = admin.describe_configs([ConfigResource("topic", topic)], request_timeout=CONNECT_S).values()
-    if answer.exception():  # reading them takes a permission of its own
+    if answer.exception(2 * CONNECT_S):  # reading them takes a permission of its own
         return TopicRules()
     settings = {name: entry.value for name, entry in answer.result().items()}
     limit = int(settings.get("max.message.bytes", DEFAULT_BYTES))  # the broker applies both to whole batches

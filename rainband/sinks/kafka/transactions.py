@@ -5,6 +5,9 @@ a retry, or the successor of a process that died, can find out whether a batch w
 
 A batch may take longer than a transaction may last, as under a quota. So after a failure it is written in parts, each
 in a transaction. Until the last one, the metadata of that offset says how many of its rows are written.
+
+`send_offsets_to_transaction` ignores its timeout, and never returns if the group's coordinator has left the cluster
+since the last transaction (librdkafka's issues 5456 and 5511). Such a producer is abandoned, and a new one fences it.
 """
 
 from __future__ import annotations
@@ -16,17 +19,21 @@ from operator import length_hint
 from sys import maxsize
 from typing import Any
 
-from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition, libversion
 
 from rainband import Batch, FailTuple, Tuple, UsageError
 from rainband.connections.freshness import Freshness
-from rainband.connections.kafka import committed_offsets
+from rainband.connections.kafka import call_with_deadline, committed_offsets, release
 from rainband.sinks.kafka.topics import DEFAULT_BYTES, TopicRules, describe_topics
 from rainband.sinks.refusals import find_refused, reason_of_value
 
 TIMEOUT_S = 30.0
 TRANSACTION_MS = 60_000  # librdkafka's transaction.timeout.ms
 ABORT_S = 5.0
+OFFSETS_S = 10.0  # after this timeout the next attempt gets TIMEOUT_S, in case the broker is only slow
+POLL_S = 0.1
+# A producer that bootstraps again forgets its brokers, and would have to be abandoned. Older versions lack the setting.
+NO_REBOOTSTRAP = {"metadata.recovery.strategy": "none"} if libversion()[1] >= 0x020B0000 else {}
 ROW_ERRORS = {
     KafkaError.MSG_SIZE_TOO_LARGE: "larger than the setting message.max.bytes, or than the topic's max.message.bytes",
     KafkaError.RECORD_LIST_TOO_LARGE: "larger than the topic's segment.bytes",
@@ -123,8 +130,8 @@ class TopicProducer:
                         produce(topic, value, key, partition, timestamp=more[0][at], headers=more[1][at])
                     else:
                         produce(topic, value, key, partition)
-                except BufferError:  # the client's queue is full: let it send
-                    self.producer.poll(0.1)
+                except BufferError:
+                    self._wait_for_room()
                     continue
                 except Exception as error:
                     if (reason := reason_of(error)) is None:
@@ -133,6 +140,26 @@ class TopicProducer:
                     refused[tups[at]] = reason
                 break
         return refused
+
+    def _wait_for_room(self) -> None:
+        """Let the client send, because its queue is full."""
+        queued = len(self.producer)
+        for _ in range(round(TIMEOUT_S / POLL_S)):
+            self.producer.poll(POLL_S)
+            if len(self.producer) < queued:
+                return
+        raise TimeoutError(f"Kafka has not confirmed any message in {TIMEOUT_S:g} s")
+
+    def _drop_producer(self) -> None:
+        last_reference = [self.producer]  # its destructor waits for the client's threads
+        self.producer = None
+        release(last_reference.clear)
+
+    def _drop_group(self) -> None:
+        if self.group is not None:
+            with suppress(KafkaException, RuntimeError):  # it refuses while an abandoned call is using it
+                release(self.group.close)
+        self.group = None
 
     def _raise_failure(self) -> None:
         """Raise the earlier error that has made `produce` fail, if there is one."""
@@ -151,6 +178,8 @@ class TopicWriter(TopicProducer):
         self.number = 0  # of the last batch that was begun
         self.rows_written: int | None = None  # of that batch, unless it is complete
         self.part_rows = maxsize
+        self.offsets_s = OFFSETS_S
+        self.abandoned: list[Any] = []  # producers that are blocked in a call, and not fenced yet
         self.flush_s = max(1, int(min(TIMEOUT_S, int(client.get("transaction.timeout.ms", TRANSACTION_MS)) / 2000)))
 
     def write(self, tups: Sequence[Tuple], batch: Batch, encode: Encode) -> None:
@@ -181,14 +210,24 @@ class TopicWriter(TopicProducer):
     def close(self) -> None:
         """A transaction that a failure has left open would hold back all readers of the topic until its timeout."""
         if self.producer is not None and self.writer is None:
-            with suppress(KafkaException):
-                self.producer.abort_transaction(ABORT_S)
+            with suppress(KafkaException, TimeoutError):
+                self._call("abort_transaction", ABORT_S, timeout_s=ABORT_S)
         self._disconnect()
 
     def _disconnect(self) -> None:
-        if self.group is not None:
-            self.group.close()
-        self.writer = self.producer = self.group = None
+        self.writer = None
+        self._drop_group()
+        self._drop_producer()
+
+    def _call(self, method: str, *arguments: Any, timeout_s: float = TIMEOUT_S) -> None:
+        """Call a method of the producer, and abandon the producer if it does not return."""
+        try:
+            call_with_deadline(timeout_s, getattr(self.producer, method), *arguments)
+        except TimeoutError:
+            self.abandoned.append(self.producer)
+            self.producer = None
+            self.offsets_s = TIMEOUT_S
+            raise
 
     def _connect(self, writer: str) -> None:
         """End the transaction that another process may have left open, and find out which batches are written."""
@@ -216,8 +255,18 @@ class TopicWriter(TopicProducer):
     def _start_over(self) -> None:
         """Abort any open transaction with a new producer. After a refusal, the old one has a gap in its sequence."""
         self.writer = None
-        self.producer = Producer({**self.producer_settings, "transactional.id": self.transactional_id})
-        self.producer.init_transactions(TIMEOUT_S)
+        self._drop_producer()
+        settings = {**NO_REBOOTSTRAP, **self.producer_settings, "transactional.id": self.transactional_id}
+        self.producer = Producer(settings)
+        self._call("init_transactions", TIMEOUT_S)
+        self._end_abandoned()
+
+    def _end_abandoned(self) -> None:
+        """Let each fenced producer try a message. The broker's refusal is fatal, which ends its call and frees it."""
+        for producer in self.abandoned:
+            with suppress(KafkaException, BufferError):  # it has failed already
+                producer.produce(self.topic, b"", b"")
+        self.abandoned.clear()
 
     def _commit(
         self, tups: Sequence[Tuple], messages: list[list[Any]], number: int, rows_written: int | None, encode: Encode
@@ -225,7 +274,7 @@ class TopicWriter(TopicProducer):
         try:
             waited_s = self._send(tups, messages)
             self._send_number(number, rows_written)
-            self.producer.commit_transaction(TIMEOUT_S)
+            self._call("commit_transaction", TIMEOUT_S)
         except (KafkaException, TimeoutError) as error:
             if reason_of(error) is None:
                 self.part_rows = max(1, len(tups) // 4)
@@ -236,6 +285,7 @@ class TopicWriter(TopicProducer):
             self.batch_bytes = max(1, self.batch_bytes // 4)  # each message fits, but not so many together
             raise
         self.number, self.rows_written = number, rows_written
+        self.offsets_s = OFFSETS_S
         if waited_s <= self.flush_s / 10:
             self.part_rows = max(self.part_rows, 2 * len(tups))
 
@@ -247,7 +297,7 @@ class TopicWriter(TopicProducer):
         except KafkaException:
             self._start_over()
             raise
-        self.producer.abort_transaction(TIMEOUT_S)
+        self._call("abort_transaction", TIMEOUT_S)
 
     def _raise_failure(self) -> None:
         """Raise the error that has spoilt the transaction, if there is one. Only calls about transactions do."""
@@ -255,25 +305,28 @@ class TopicWriter(TopicProducer):
 
     def _send_number(self, number: int, rows_written: int | None) -> None:
         offset = TopicPartition(self.topic, 0, number, "" if rows_written is None else str(rows_written))
-        arguments = [offset], self.group.consumer_group_metadata(), TIMEOUT_S
+        arguments = [offset], self.group.consumer_group_metadata(), self.offsets_s
+        send = partial(self._call, "send_offsets_to_transaction", *arguments, timeout_s=self.offsets_s)
         try:
-            self.producer.send_offsets_to_transaction(*arguments)
+            send()
         except KafkaException as error:
+            if error.args[0].code() == KafkaError._TIMED_OUT:
+                self.offsets_s = TIMEOUT_S
             if error.args[0].code() != KafkaError._STATE:
                 raise
-            self.producer.send_offsets_to_transaction(*arguments)  # it was spoilt during the call: now it says why
+            send()  # it was spoilt during the call: now it says why
 
     def _send(self, tups: Sequence[Tuple], messages: list[list[Any]]) -> int:
         """Begin a transaction with these messages, and return how many seconds they took to be confirmed.
 
         Raises FailTuple for those that the client itself refuses.
         """
-        self.producer.begin_transaction()
+        self._call("begin_transaction")
         refused = self.produce(tups, messages)
         waited_s = self._flush()
         if refused:
             self._raise_failure()
-            self.producer.abort_transaction(TIMEOUT_S)
+            self._call("abort_transaction", TIMEOUT_S)
             raise FailTuple("rejected by the Kafka client", tups=refused)
         return waited_s
 

@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 
 from rainband import UsageError, Wakeup
 from rainband.checkpoints.source_changes import start_text
+from rainband.connections.kafka import release
 from rainband.extras import missing_extra
 from rainband.formats.fields import Decoded
 from rainband.sources.contract import Block, Reader, Source, SourceContext
@@ -159,7 +160,7 @@ class KafkaSource(Source):
     def close(self) -> None:
         self.watcher.stopped.set()
         self.waiter.close()
-        self.consumer.close()
+        release(self.consumer.close)
         if self.watcher.looks and not self.watcher.problem:
             self.watcher.join(TIMEOUT_S / 2)  # for the last commit
 
@@ -202,7 +203,7 @@ class KafkaSource(Source):
         renewals = self.watcher.renewals
         consumer = self._new_consumer()  # first, because it fails while a certificate is being replaced
         self.waiter.close()
-        self.consumer.close()
+        release(self.consumer.close)
         self.consumer = consumer
         self.waiter = Waiter(consumer, self.context.wake)
         self.has_fetched = self.was_cut_off = False

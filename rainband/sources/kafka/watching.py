@@ -178,7 +178,7 @@ class Watcher(threading.Thread):
         if not topics:
             return {}
         answers = self.admin.describe_topics(self.kafka.TopicCollection(list(topics)), request_timeout=TIMEOUT_S)
-        ids = {name: answer.result().topic_id for name, answer in answers.items()}
+        ids = {name: answer.result(2 * TIMEOUT_S).topic_id for name, answer in answers.items()}
         return {name: str(each) for name, each in ids.items() if each.get_most_significant_bits()}
 
     def _offsets(self, names: Iterable[str], milliseconds: int) -> dict[str, int]:

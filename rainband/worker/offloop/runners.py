@@ -68,12 +68,12 @@ class ThreadCallRunner:
     def cancel(self) -> None:
         pass  # a thread cannot be stopped from outside, so its calls run to their end
 
-    def finish(self, timeout_s: float) -> None:
-        """Wait until all calls so far have returned."""
+    def finish(self, timeout_s: float) -> bool:
+        """Wait until all calls so far have returned. Returns whether they have."""
         call = OffLoopCall(None, lambda: None, "", "")
         call.done = threading.Event()
         self.submit(call)
-        call.done.wait(timeout_s)
+        return call.done.wait(timeout_s)
 
     def close(self) -> None:
         self.calls.put(None)

@@ -13,6 +13,7 @@ from rainband.errors import NotReached, UsageError
 from rainband.local.cluster import LocalCluster
 from rainband.topology.builder import TopologyBuilder
 from rainband.topology.components import Bolt
+from rainband.topology.components import Sink as BatchSink
 from rainband.topology.graph import Topology
 from rainband.topology.tuples import Tuple
 
@@ -159,3 +160,35 @@ def test_a_component_with_slow_calls_is_named_once(caplog: pytest.LogCaptureFixt
     assert len(lines) == 1
     assert "a call took" in lines[0]
     assert "blocking = True" in lines[0]
+
+
+class Hanging(BatchSink):
+    """Its write returns only when the test says so."""
+
+    blocking = True
+    began, may_return, cleaned_up = threading.Event(), threading.Event(), threading.Event()
+
+    def write(self, tups, batch):
+        self.began.set()
+        self.may_return.wait()
+
+    def cleanup(self):
+        self.cleaned_up.set()
+
+
+@pytest.mark.slow
+def test_kill_does_not_wait_for_a_write_that_hangs(monkeypatch, caplog):
+    monkeypatch.setattr("rainband.worker.offloop.calls.LAST_CALL_S", 0.1)
+    builder = TopologyBuilder("hanging", config={"topology.checkpoint.interval.secs": 0.1})
+    builder.set_spout("numbers", ReliableNumbers(1))
+    builder.set_bolt("sink", Hanging()).shuffle_grouping("numbers")
+    with LocalCluster() as cluster:
+        running = cluster.submit(builder.create_topology())
+        try:
+            assert Hanging.began.wait(30)
+            running.kill(wait_s=0)
+            assert not Hanging.cleaned_up.is_set()
+        finally:
+            Hanging.may_return.set()
+    assert Hanging.cleaned_up.wait(30)
+    assert "stopped while a call was still running" in caplog.text

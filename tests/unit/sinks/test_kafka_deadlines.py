@@ -1,0 +1,67 @@
+"""No call of the Kafka client can block a sink for ever."""
+
+import threading
+
+import pytest
+
+from kit.sinks import prepared, tuples
+from rainband import Batch
+from rainband.sinks import KafkaSink
+
+kafka = pytest.importorskip("confluent_kafka")
+
+
+class Client:
+    """Stands for a producer and a consumer. The first call of the method `blocked` waits for `release`."""
+
+    def __init__(self, blocked):
+        self.blocked = blocked
+        self.release = threading.Event()
+        self.calls = []
+
+    def __getattr__(self, name):
+        def method(*arguments, **keywords):
+            self.calls.append(name)
+            if name == self.blocked and self.calls.count(name) == 1:
+                self.release.wait()
+            return [kafka.TopicPartition("orders", 0)] if name in ("committed", "commit") else 0
+
+        return method
+
+
+@pytest.mark.parametrize(
+    "blocked",
+    [
+        "init_transactions",
+        "committed",
+        "begin_transaction",
+        "send_offsets_to_transaction",
+        "commit_transaction",
+        "commit",
+    ],
+)
+def test_a_call_that_never_returns_fails_the_write_and_the_retry_succeeds(monkeypatch, blocked):
+    from rainband.sinks.kafka import direct, topics, transactions
+
+    client = Client(blocked)
+    join = threading.Thread.join
+
+    def expire_if_blocked(thread, timeout_s):
+        while thread.is_alive() and client.calls[-1:] + [client.calls.count(blocked)] != [blocked, 1]:
+            join(thread, 0.001)
+
+    monkeypatch.setattr(threading.Thread, "join", expire_if_blocked)
+    monkeypatch.setattr(Batch, "is_at_least_once", blocked == "commit")
+    monkeypatch.setattr(transactions, "describe_topics", lambda *_: {"orders": topics.TopicRules()})
+    for module in (direct, transactions):
+        monkeypatch.setattr(module, "Producer", lambda settings: client)
+        monkeypatch.setattr(module, "Consumer", lambda settings: client)
+    sink = prepared(KafkaSink("orders", servers="unused"))
+    batch = Batch(f"writer-{2**40 + 1}")
+    try:
+        with pytest.raises(TimeoutError, match="Kafka has not answered"):
+            sink.write(tuples("id", [(1,)]), batch)
+        sink.write(tuples("id", [(1,)]), batch)
+    finally:
+        client.release.set()
+    assert client.calls[-1] == ("flush" if blocked == "commit" else "commit_transaction")
