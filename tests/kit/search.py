@@ -36,6 +36,7 @@ class MockIndex:
         self.uuid = uuid4().hex
         self.properties = (definition or {}).get("mappings", {}).get("properties", {})
         self.is_blocked = bool((definition or {}).get("settings", {}).get("index.blocks.write"))
+        self.aliases = (definition or {}).get("aliases", {})
         self.documents = {}
         self.versions = {}
 
@@ -100,6 +101,10 @@ class MockSearch:
         self.kill()
         self.folder.cleanup()
 
+    def behind(self, alias):
+        """The names of the indexes with this alias. The last one takes its writes."""
+        return [name for name, index in self.indexes.items() if alias in index.aliases]
+
     def respond(self, method, path, content):
         name, operation, *rest = [*map(unquote, path.partition("?")[0].split("/")[1:]), "", ""]
         self.requests[operation or name] += 1
@@ -108,6 +113,8 @@ class MockSearch:
         if name == "_search":
             return 200, {"hits": {"hits": []}, "_scroll_id": "end"}
         body = json.loads(content or "{}")
+        if operation == "_settings" and self.behind(name):
+            return 200, {actual: {"settings": {}} for actual in self.behind(name)}
         index = self.indexes.get(name)
         missing = error(404, "index_not_found_exception", f"no such index [{name}]")
         if method == "PUT":
@@ -136,7 +143,8 @@ class MockSearch:
                 self.busy_items -= 1
                 status, result = error(429, "rejected_execution_exception", "the queue is full")
             else:
-                status, result = self.indexes.setdefault(target["_index"], MockIndex()).apply(action, target, body)
+                name = [target["_index"], *self.behind(target["_index"])][-1]
+                status, result = self.indexes.setdefault(name, MockIndex()).apply(action, target, body)
             items.append({action: {"status": status, **result}})
         return 200, {"items": items}
 
@@ -266,8 +274,36 @@ class SearchContract(TableSinkContract):
 
     def test_rows_wait_for_a_blocked_index(self, server):
         store = InSearch(server, {"settings": {"index.blocks.write": True}})
-        with task(store.sink(key=["id"])) as sink, pytest.raises(ConnectionError, match="cluster_block_exception"):
+        with task(store.sink(key=["id"])) as sink, pytest.raises(ConnectionError) as caught:
             write(sink, "w-1", "id", [(1,)])
+        assert caught.match(f"'{store.index}' is closed or read-only.*dead_letter_closed=True.*cluster_block_exception")
+
+    @pytest.mark.parametrize("key", [[], ["day", "id"]])
+    def test_rows_for_a_read_only_index_can_be_dead_letters(self, store, key):
+        store.ask("PUT", f"/{store.index}-old", {"settings": {"index.blocks.write": True}})
+        with task(store.sink("-{day}", key=key, dead_letter_closed=True)) as sink:
+            refused = write(sink, "w-1", "day id", [("new", 1), ("old", 2), ("new", 3)])
+        assert {at: f"'{store.index}-old' is closed" in why for at, why in refused.items()} == {1: True}
+        assert sorted(document["id"] for document in store.documents("-new").values()) == [1, 3]
+
+    @pytest.mark.parametrize("delete_if", [None, {"op": "delete"}])
+    @pytest.mark.parametrize("suffix", ["-eu", "-{region}"])
+    def test_a_key_on_an_alias_with_several_indexes_is_reported(self, store, monkeypatch, suffix, delete_if):
+        monkeypatch.setattr("rainband.connections.freshness.FRESH_S", 0)
+        alias = f"{store.index}-eu"
+        with task(store.sink(suffix, key=["region", "id"], delete_if=delete_if)) as sink:
+
+            def write_and_look(number):
+                assert write(sink, f"w-{number}", "region id op", [("eu", 1, "insert")]) == {}
+                return len(sink.said), alias in sink.context.metrics.degraded
+
+            store.ask("PUT", f"/{store.index}-1", {"aliases": {alias: {}}})
+            assert write_and_look(1) == (0, False)
+            store.ask("PUT", f"/{store.index}-2", {"aliases": {alias: {"is_write_index": True}}})
+            assert write_and_look(2) == write_and_look(3) == (1, bool(delete_if))
+            store.ask("DELETE", f"/{store.index}-1")
+            assert write_and_look(4) == (1, False)
+        assert f"the alias '{alias}' has several indexes" in sink.said[0]
 
     def test_fields_choose_the_index_and_each_gets_the_mapping(self, store):
         late = datetime(2026, 1, 1, 23, tzinfo=timezone(timedelta(hours=-5)))

@@ -65,6 +65,39 @@ def test_rows_wait_for_a_closed_index_a_full_cluster_and_a_wrong_mapping(server)
         store.ask("PUT", "/_cluster/settings", {"persistent": {"cluster.max_shards_per_node": None}})
 
 
+@pytest.mark.parametrize("options", [{}, {"key": ["day", "id"], "mapping": {"settings": {}}}])
+@pytest.mark.parametrize("block", ["_close", "_block/read_only"])
+def test_a_closed_index_is_named_or_its_rows_are_dead_letters(server, block, options):
+    store = InSearch(server)
+    store.ask("PUT", f"/{store.index}-old")
+    store.ask("POST" if block == "_close" else "PUT", f"/{store.index}-old/{block}")
+    rows = [("old", 1), ("new", 2)]
+    with task(store.sink("-{day}", **options)) as sink, pytest.raises(ConnectionError, match="-old' is closed"):
+        write(sink, "w-1", "day id", rows)
+    with task(store.sink("-{day}", dead_letter_closed=True, **options)) as sink:
+        assert list(write(sink, "w-1", "day id", rows)) == [0]
+    assert len(store.documents("-new")) == 1
+
+
+@pytest.mark.parametrize("block", ["disk", "cluster", "truncation"])
+def test_other_blocks_wait_despite_dead_letter_closed(server, block):
+    store = InSearch(server)
+    with task(
+        store.sink(key=["id"], delete_if=DELETE, truncate_if={"op": "truncate"}, dead_letter_closed=True)
+    ) as sink:
+        write(sink, "w-1", "id op", [(1, "insert")])
+        if block == "cluster":
+            store.ask("PUT", "/_cluster/settings", {"persistent": {"cluster.blocks.read_only": True}})
+        else:
+            setting = "read_only_allow_delete" if block == "disk" else "write"
+            store.ask("PUT", f"/{store.index}/_settings", {f"index.blocks.{setting}": True})
+        try:
+            with pytest.raises(ConnectionError, match="cluster_block_exception"):
+                write(sink, "w-2", "id op", [(2, "truncate" if block == "truncation" else "insert")])
+        finally:
+            store.ask("PUT", "/_cluster/settings", {"persistent": {"cluster.blocks.read_only": None}})
+
+
 def test_a_data_stream_takes_rows_once_and_refuses_a_key(server):
     if server.name == "elasticsearch":
         pytest.skip("the bare server lacks the module for data streams")

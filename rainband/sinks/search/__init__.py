@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 import re
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
 from hashlib import blake2b
@@ -20,6 +20,7 @@ import msgspec
 
 from rainband import Batch, FailTuple, RainbandError, TopologyContext, Tuple, UsageError
 from rainband.connections.addresses import Address, checked_names, token_headers
+from rainband.connections.freshness import Freshness
 from rainband.connections.search import (
     CONFLICT,
     EXISTING_INDEX,
@@ -33,7 +34,7 @@ from rainband.connections.search import (
 from rainband.sinks.refusals import encode_batch
 from rainband.sinks.search.documents import Document, DocumentEncoder, fields_in_name, is_vector
 from rainband.sinks.search.stamps import claim_stamp, highest_version, new_stamp
-from rainband.sinks.table_sink import TableSink
+from rainband.sinks.table_sink import REFILL, TableSink
 
 # The status does not show whose fault it is: a closed index and a full cluster also return 400.
 ABOUT_ROW = {
@@ -48,6 +49,10 @@ ABOUT_VALUE = re.compile(
     r"immense term|Limit of (total fields|mapping depth)|cannot be changed from type|can't merge"
     r"|^400 illegal_argument_exception: .*(\bfield |DocValuesField)"
 )
+# A full disk (429) and a block of the whole cluster pass, so they are not listed.
+ABOUT_CLOSED_INDEX = re.compile(
+    r"^\d+ index_closed_exception|^403 cluster_block_exception: .*\bindex (write|(is )?read-only|closed)"
+)
 ABOUT_DATA_STREAM = re.compile(r"allowed in data streams|creates data streams only")
 CURRENT_VERSION = re.compile(r"current version \[(\d+)\]")
 SCROLL = {"_source": False, "size": 5000, "sort": ["_doc"]}
@@ -56,6 +61,14 @@ PLAIN_VECTOR = (
     "the field '{}' holds vectors, but '{}' maps it to plain numbers, so a nearest-neighbor search will fail. Write to "
     "a new index, with a mapping= that makes it a knn_vector in OpenSearch, or a dense_vector in Elasticsearch"
 )
+SPLIT_ALIAS = (
+    "the alias '{}' has several indexes, but rows are replaced and deleted only in its write index, so older versions "
+    "stay visible. Reindex them into one index, and do not roll it over"
+)
+
+Refused = dict[Tuple, str]
+ReasonOf = Callable[[str, Rejection], str]
+"""Describes why an index has rejected a row, or raises if the row has to wait."""
 
 
 class SearchSink(TableSink):
@@ -68,6 +81,9 @@ class SearchSink(TableSink):
     `delete_if`, such as `{"op": "delete"}`, and all documents if they match `truncate_if`. With `owns_table=True`, a
     new topology empties the index first. Without a key, each tuple is added, which also works for data streams.
 
+    Rows for a closed or read-only index wait, and so do all rows behind them. With `dead_letter_closed=True`, they are
+    dead-lettered instead.
+
     `url` has the form `https://user:password@host:9200`. Alternatively, `secret` names a secret that contains the URL.
     If you pass both, the secret contains an API key. `tls` specifies the certificate files for `https://`.
     """
@@ -75,6 +91,7 @@ class SearchSink(TableSink):
     _store = "the search engine"
     allows_at_least_once = True
     delivery_guarantee = "a repeated write changes nothing, and an old write never replaces a newer one"
+    __dead_letter_closed = False  # stored pickles may lack it
 
     def __init__(
         self,
@@ -88,7 +105,12 @@ class SearchSink(TableSink):
         truncate_if: Mapping[str, object] | None = None,
         owns_table: bool | None = None,
         mapping: str | Mapping[str, Any] | None = None,
+        dead_letter_closed: bool = False,
     ) -> None:
+        if not isinstance(dead_letter_closed, bool):
+            problem = f"SearchSink: dead_letter_closed is {dead_letter_closed!r:.80}"
+            raise UsageError(problem, "Use true or false, without quotes")
+        self.__dead_letter_closed = dead_letter_closed
         self.index = index
         self.name_fields = fields_in_name(index)
         self.address = Address("SearchSink", SEARCH, url, "" if url else secret, tls)
@@ -113,6 +135,9 @@ class SearchSink(TableSink):
         self.context = context
         self._encoder = DocumentEncoder(self.index, self.key, self._deletions)
         self._checked_vectors: set[str] = set()
+        self._split_aliases: set[str] = set()
+        self._checked_names: dict[str, Freshness] = {}
+        self._has_lost_rows = False
         self._headers()  # a missing secret shows at the start
         self._start_table(context)
 
@@ -126,15 +151,18 @@ class SearchSink(TableSink):
             elif self.mapping:
                 for name in dict.fromkeys([document.index_name for document in documents]):
                     self._ensure_index(search, name)
+            elif self.key:
+                self._look_for_aliases(search, {document.index_name for document in documents})
+            reason_of = partial(self._reason_for_row, search)
             if self.key:
                 stamp = claim_stamp(search, self.index, index_id, batch, partial(self._report_lost_rows, self.context))
                 if stamp is None:
                     return
                 if truncates:
                     self._delete_all(search, stamp)
-                refused = _replace(search, documents, stamp + 1)
+                refused = _replace(search, documents, stamp + 1, reason_of)
             else:
-                refused = _append(search, documents, batch)
+                refused = _append(search, documents, batch, reason_of)
             self._check_vectors(search, documents[:SAMPLED_ROWS])
         if refused:
             raise FailTuple("the index rejected it", tups=refused)
@@ -160,6 +188,38 @@ class SearchSink(TableSink):
             with self._connected() as search:
                 self._ensure_index(search, self.index)
                 self._delete_all(search, new_stamp(search))
+
+    def _report_lost_rows(self, context: TopologyContext, problem: str = "", fix: str = REFILL) -> None:
+        self._has_lost_rows = True  # which stays the reason why it is degraded
+        super()._report_lost_rows(context, problem, fix)
+
+    def _reason_for_row(self, search: SearchConnection, index: str, rejection: Rejection) -> str:
+        if not ABOUT_CLOSED_INDEX.search(str(rejection)):
+            return _reason(search, rejection)
+        problem = f"the index '{index}' is closed or read-only"
+        if self.__dead_letter_closed:
+            return f"{problem}: {rejection.reason}"
+        fix = "Make it writable, or deploy with dead_letter_closed=True to dead-letter its rows"
+        raise search.server.failure(f"{problem}. {fix}. It returned {rejection}")
+
+    def _look_for_aliases(self, search: SearchConnection, names: set[str]) -> None:
+        """Check the names that rows have chosen, each at most every few seconds."""
+        self._checked_names = {name: age for name, age in self._checked_names.items() if not age.is_stale}
+        for name in names.difference(self._checked_names):
+            self._checked_names[name] = Freshness()
+            with suppress(ConnectionError):  # writing does not need the right to read settings
+                self._check_alias(name, search.request("GET", _settings_path(name), allowed=[MISSING_INDEX]) or {})
+
+    def _check_alias(self, name: str, indexes: Mapping[str, Any]) -> None:
+        """Report it when `name` has begun or ceased to stand for several indexes."""
+        is_split = len(indexes) > 1
+        if is_split == (name in self._split_aliases):
+            return
+        self._split_aliases ^= {name}
+        if is_split:
+            self.context.report_notice(SPLIT_ALIAS.format(name))
+        if (self._deletions.delete_if or self._deletions.truncate_if) and not self._has_lost_rows:
+            self.context.report_degraded(SPLIT_ALIAS.format(min(self._split_aliases)) if self._split_aliases else None)
 
     def _headers(self) -> dict[str, str]:
         """A secret with a space, such as "Bearer TOKEN", names its own scheme."""
@@ -187,13 +247,15 @@ class SearchSink(TableSink):
 
         An alias has no id, because it may be moved to a copy at any time.
         """
-        path = f"/{quote(name)}/_settings/index.uuid,index.history.uuid?flat_settings=true"
+        path = _settings_path(name)
         indexes = search.request("GET", path, allowed=[MISSING_INDEX])
         if indexes is None:
             search.request("PUT", f"/{quote(name)}", self.mapping, allowed=[EXISTING_INDEX])
             indexes = search.request("GET", path)
         if self.key and any(actual.startswith(".ds-") for actual in indexes):
             raise self._data_stream_error()
+        if self.key:
+            self._check_alias(name, indexes)
         return " ".join(sorted(indexes[name]["settings"].values())) if name in indexes else ""
 
     def _delete_all(self, search: SearchConnection, version: int) -> None:
@@ -201,12 +263,16 @@ class SearchSink(TableSink):
         search.request("POST", f"/{quote(self.index)}/_refresh")
         page = search.request("POST", f"/{quote(self.index)}/_search?scroll=5m", SCROLL)
         kept = 0
+
+        def reason_of(index: str, rejection: Rejection) -> str:  # a truncation is never skipped, so it waits
+            return _reason(search, rejection)
+
         while hits := page["hits"]["hits"]:
             actions = [
                 versioned_action(hit["_index"], hit["_id"], version, b"", routing=hit.get("_routing", ""))
                 for hit in hits
             ]
-            kept += len(_apply_versioned(search, actions))
+            kept += len(_apply_versioned(search, actions, [hit["_index"] for hit in hits], reason_of))
             page = search.request("POST", "/_search/scroll", {"scroll": "5m", "scroll_id": page["_scroll_id"]})
         with suppress(ConnectionError):  # it expires anyway
             search.request("DELETE", "/_search/scroll", {"scroll_id": page["_scroll_id"]})
@@ -226,7 +292,11 @@ class SearchSink(TableSink):
                             self.context.report_notice(PLAIN_VECTOR.format(field, index))
 
 
-def _append(search: SearchConnection, documents: Sequence[Document], batch: Batch) -> dict[Tuple, str]:
+def _settings_path(name: str) -> str:
+    return f"/{quote(name)}/_settings/index.uuid,index.history.uuid?flat_settings=true"
+
+
+def _append(search: SearchConnection, documents: Sequence[Document], batch: Batch, reason_of: ReasonOf) -> Refused:
     """Add the documents, and return the refused tuples. Ids stay the same when a batch is repeated without those."""
     seen: Counter[tuple[str, bytes]] = Counter()
     actions = []
@@ -234,34 +304,36 @@ def _append(search: SearchConnection, documents: Sequence[Document], batch: Batc
         seen[index, body] += 1
         document_id = blake2b(f"{batch}|{index}|{seen[index, body]}|".encode() + body, digest_size=16).hexdigest()
         actions.append(b"%b\n%b\n" % (msgspec.json.encode({"create": {"_index": index, "_id": document_id}}), body))
-    rejections = search.bulk(actions).items()
-    return {documents[at].tup: _reason(search, why) for at, why in rejections if why.kind != CONFLICT}
+    rejected = [(documents[at], why) for at, why in search.bulk(actions).items() if why.kind != CONFLICT]
+    return {document.tup: reason_of(document.index_name, why) for document, why in rejected}
 
 
-def _replace(search: SearchConnection, documents: Sequence[Document], version: int) -> dict[Tuple, str]:
+def _replace(search: SearchConnection, documents: Sequence[Document], version: int, reason_of: ReasonOf) -> Refused:
     """Write the newest document of each key that the server accepts, and return the refused tuples."""
     by_key: dict[tuple[str, str], list[Document]] = {}
     for document in documents:
         by_key.setdefault((document.index_name, document.id), []).append(document)
-    refused: dict[Tuple, str] = {}
+    refused: Refused = {}
     histories = list(by_key.values())
     while histories:
         newest = [history.pop() for history in histories]
         actions = [versioned_action(index, document_id, version, body) for _, index, document_id, body in newest]
-        reasons = _apply_versioned(search, actions)
+        reasons = _apply_versioned(search, actions, [document.index_name for document in newest], reason_of)
         refused |= {newest[at].tup: reason for at, reason in reasons.items()}
         histories = [histories[at] for at in reasons if histories[at]]
     return refused
 
 
-def _apply_versioned(search: SearchConnection, actions: Sequence[bytes]) -> dict[int, str]:
+def _apply_versioned(
+    search: SearchConnection, actions: Sequence[bytes], indexes: Sequence[str], reason_of: ReasonOf
+) -> dict[int, str]:
     """Return why actions were refused, by position. Losing to a later batch is no refusal."""
     rejections = search.bulk(actions)
     highest = highest_version(search) if any(why.kind == CONFLICT for why in rejections.values()) else 0
     reasons = {}
     for at, rejection in rejections.items():
         if rejection.kind != CONFLICT or not (current := CURRENT_VERSION.search(rejection.reason)):
-            reasons[at] = _reason(search, rejection)
+            reasons[at] = reason_of(indexes[at], rejection)
         elif int(current[1]) > highest:
             reasons[at] = f"another program has written this document with a higher version, {current[1]}"
     return reasons
