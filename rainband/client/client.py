@@ -68,6 +68,7 @@ class Client:
         project: Path | str | None = None,
         progress: Callable[[int, int], None] | None = None,
         submission: Submission | None = None,
+        from_last_checkpoint: bool = False,
     ) -> Running:
         """Upload `topology` with its code and start it. Returns a handle as soon as Nimbus has accepted it.
 
@@ -82,6 +83,10 @@ class Client:
         "COMPONENT.NAME". If the state of a spout is dropped, it reads from its start. "*" drops everything, as for
         a new topology. If the new code cannot load a stored value, `replace` raises Refused and the old topology keeps
         running. With `skip_unloadable`, such values are discarded instead.
+
+        With `from_last_checkpoint`, `replace` resumes from the last checkpoint if the old topology completes none
+        within `wait_s`, as when a call never returns. Later rows are processed again, so side effects and at-least-once
+        writes may be repeated. They are lost if their source cannot repeat them.
 
         `name` and `config` override the topology's own name and settings. With `active=False`, its spouts start paused.
         `sources` supplies rows to use in place of the real spouts. `project` is the code directory to upload (default:
@@ -98,10 +103,10 @@ class Client:
         if changed:
             topology = topology.with_config(changed)
         running = Running(topology.name, self._rpc)
+        adjustments = Adjustments(drop_state, rename_state or {}, skip_unloadable, from_last_checkpoint)
         done = submit(
             self._rpc, topology, active=active, replace=replace, wait_s=in_seconds(wait_s), start_from=start_from,
-            adjustments=Adjustments(drop_state, rename_state or {}, skip_unloadable), project=project,
-            progress=progress, submission=submission,
+            adjustments=adjustments, project=project, progress=progress, submission=submission,
         )  # fmt: skip
         if replace:
             running.wait_replaced(done.topology_id)

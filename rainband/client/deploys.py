@@ -66,7 +66,9 @@ def _hand_over(control: Control, request: Submit, adjustments: Adjustments, paus
         if request.replace:
             # A return to earlier state must also work when the present state is beyond saving.
             with contextlib.suppress(Refused) if request.with_state else contextlib.nullcontext():
-                savepoint, token = stack.enter_context(take_over_state(control, request.name, request.wait_s, pause))
+                from_last = bool(adjustments.from_last_checkpoint)
+                handover = take_over_state(control, request.name, request.wait_s, pause, from_last)
+                savepoint, token = stack.enter_context(handover)
         if savepoint is not None and not request.with_state:
             savepoint = adjustments.apply(savepoint)
             unloadable = check_load(control, request.plan, savepoint, wait, checked)

@@ -412,17 +412,18 @@ class Running:
         drop_state: Sequence[str] = (),
         rename_state: Mapping[str, str] | None = None,
         active: bool = True,
+        from_last_checkpoint: bool = False,
     ) -> Version:
         """Roll the topology back to version `to` (default: the previous one), and return that version.
 
         The old code resumes with the current state, as in `Client.submit(replace=True)`, which also describes `wait_s`,
-        `drop_state` and `rename_state`. `with_state` also restores the state and positions that the version ended with,
-        so sinks repeat all results since then. The spouts run even if the topology was deactivated, unless `active` is
-        False. If Refused is raised, nothing has changed.
+        `drop_state`, `rename_state` and `from_last_checkpoint`. `with_state` also restores the state and positions that
+        the version ended with, so sinks repeat all results since then. The spouts run even if the topology was
+        deactivated, unless `active` is False. If Refused is raised, nothing has changed.
         """
         if with_state and (drop_state or rename_state):
             raise UsageError("a version's own state needs no dropping or renaming", "Remove these options")
-        adjustments = Adjustments(drop_state, rename_state or {})
+        adjustments = Adjustments(drop_state, rename_state or {}, from_last_checkpoint=from_last_checkpoint)
         wait_s = check_seconds(in_seconds(wait_s))
         return self._roll_back(to, with_state=with_state, wait_s=wait_s, adjustments=adjustments, active=active)
 

@@ -151,6 +151,7 @@ class LocalCluster:
         drop_state: Sequence[str] = (),
         rename_state: Mapping[str, str] | None = None,
         skip_unloadable: bool = False,
+        from_last_checkpoint: bool = False,
     ) -> LocalRunning:
         """Start `topology`, and return a handle to it.
 
@@ -158,8 +159,8 @@ class LocalCluster:
         spouts.
 
         With `replace`, it takes over from the running topology with the same name. With `start_from`, it resumes from a
-        savepoint. These options, `active`, `wait_s`, `drop_state`, `rename_state` and `skip_unloadable` work as in
-        `Client.submit`. Raises InvalidTopology, InvalidConfig or TopologyExists.
+        savepoint. These options, `active`, `wait_s`, `drop_state`, `rename_state`, `skip_unloadable` and
+        `from_last_checkpoint` work as in `Client.submit`. Raises InvalidTopology, InvalidConfig or TopologyExists.
 
         >>> builder = TopologyBuilder("words")
         >>> builder.set_spout("words", IterableSpout([], outputs=["word"]))
@@ -178,7 +179,7 @@ class LocalCluster:
         if changed:
             topology = topology.with_config(changed)
         running = LocalRunning(self, topology.name)
-        adjustments = Adjustments(drop_state, rename_state or {}, skip_unloadable)
+        adjustments = Adjustments(drop_state, rename_state or {}, skip_unloadable, from_last_checkpoint)
         if self._processes is not None:
             topology_id = self._processes.submit(topology, active, replace, wait_s, start_from, adjustments)
         else:

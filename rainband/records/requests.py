@@ -145,6 +145,9 @@ class TakeSavepoint(Record, frozen=True, tag="take_savepoint"):
     After `wait_s` (None = the message timeout), tuples that are still in flight are saved too. Repeat the request, with
     the same `token`, until the answer has a checkpoint, and for as long as the spouts should stay paused. They continue
     soon after the last request, or at once after one with `done`.
+
+    With `from_last_checkpoint`, the last checkpoint is used if none has followed the pause after `wait_s`. It is None
+    unless the savepoint is for a deploy.
     """
 
     name: str
@@ -152,6 +155,7 @@ class TakeSavepoint(Record, frozen=True, tag="take_savepoint"):
     wait_s: float | None = None
     done: bool = False
     by: Sender | None = None
+    from_last_checkpoint: bool | None = None
 
 
 class StateCopied(Record, frozen=True, tag="state_copied"):

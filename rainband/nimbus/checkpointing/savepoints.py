@@ -14,7 +14,8 @@ Supervisors check each file before they upload it. If one is damaged, its checkp
 worker is told, and writes its state again, so that a later checkpoint can be chosen.
 
 If some workers keep crashing or have a full disk, no checkpoint follows the pause. Then the last one from before
-becomes the savepoint, so that other code or another host can take over its state.
+becomes the savepoint, so that other code or another host can take over its state. A worker whose call never returns
+looks like a slow one, so for that the user must ask.
 """
 
 from __future__ import annotations
@@ -38,6 +39,11 @@ PAUSE_S = 30.0
 
 OUT_S = 2.0
 """How long the other tuples get to finish while a bolt is out."""
+
+FROM_LAST_CHECKPOINT = (
+    "If a call never returns, deploy with --from-last-checkpoint, or from_last_checkpoint=True. Rows since that "
+    "checkpoint are then processed again, or lost if their source cannot repeat them"
+)
 
 
 @dataclass
@@ -123,29 +129,39 @@ class Savepoints:
         digests = dict(self.early[topology_id].digests) if topology_id in self.early else {}
         self._uploads[topology_id] = SavepointUpload(still_by, still_by + PAUSE_S, after, digests=digests)
 
-    def answer(self, entry: TopologyEntry, last: Checkpoint | None, can_checkpoint: bool, now: float) -> Savepoint:
+    def answer(
+        self,
+        entry: TopologyEntry,
+        last: Checkpoint | None,
+        can_checkpoint: bool,
+        now: float,
+        from_last_checkpoint: bool | None = None,
+    ) -> Savepoint:
         """The savepoint, or an answer without one while it is being taken. Raises Refused if there is no progress.
 
-        `last` is the newest checkpoint.
+        `last` is the newest checkpoint. For `from_last_checkpoint`, see `TakeSavepoint`.
         """
-        if not can_checkpoint:
+        upload = self._uploads.get(entry.topology_id)
+        if not can_checkpoint or (from_last_checkpoint and upload is not None and now >= upload.still_by):
             self.fall_back(entry, last, now)
         elif (last is None or last.plan) and self.is_stuck(entry.topology_id, now):
             # Perhaps the checkpoint waits for a sink that is out, and only new code can mend that.
             self.fall_back(entry, last, now)
         found = self.result(entry, now)
         if found is None and self.is_stuck(entry.topology_id, now):
-            raise self.failure(entry)
+            raise self.failure(entry, offers_last=from_last_checkpoint is False)
         return Savepoint(entry.topology_id, found)
 
-    def failure(self, entry: TopologyEntry) -> Refused:
-        """Why there is no progress."""
+    def failure(self, entry: TopologyEntry, offers_last: bool = False) -> Refused:
+        """Why there is no progress. With `offers_last`, the fix may be to deploy from the last checkpoint."""
         what, upload = f"no savepoint of {entry.name}", self._uploads.get(entry.topology_id)
         if upload is not None and upload.trouble:
             return Refused(f"{what}: Nimbus cannot store it: {upload.trouble}", "Free up disk space on Nimbus")
         fix = f"See: rainband checkpoints {entry.name}, rainband errors {entry.name}"
         if self.has_damage(entry.topology_id):
             return Refused(f"{what}: a file of its state is damaged, and its worker has not written it again", fix)
+        if offers_last and upload is not None and upload.checkpoint is None:
+            fix += f". {FROM_LAST_CHECKPOINT}"
         return Refused(f"{what}: its workers cannot complete or upload a checkpoint", fix)
 
     def has_damage(self, topology_id: str) -> bool:

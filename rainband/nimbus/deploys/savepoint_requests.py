@@ -50,7 +50,8 @@ class SavepointRequests:
             savepoints.check_pause(entry, request.token)
             known.due = now + savepoints.PAUSE_S
             if self._checkpoints.is_durable(known):  # a successor would write the batches of that checkpoint
-                return self._savepoints.answer(entry, last, known.reports.can_checkpoint(entry), now)
+                can_checkpoint = known.reports.can_checkpoint(entry)
+                return self._savepoints.answer(entry, last, can_checkpoint, now, request.from_last_checkpoint)
         else:
             wait_s = savepoints.check_state(entry, request.wait_s)
             self._transitions.begin(entry.with_row(saving=request.token), TopologyEvent.SAVE, savepoints.PAUSE_S, now)
