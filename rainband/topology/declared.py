@@ -60,7 +60,7 @@ class DeclaredComponent:
     subscriptions: tuple[Subscription, ...] = ()
     site: str = ""
     has_automatic_name: bool = False
-    keyed_by: tuple[tuple[str, tuple[str, ...], tuple[str, ...]], ...] = ()
+    keyed_by: tuple[tuple[str, tuple[str, ...], tuple[str, ...], str], ...] = ()
     converts: dict[str, str] | None = None
     has_model_of_stream: bool = False
     ordered: bool = True
