@@ -22,6 +22,7 @@ from rainband.cli.deploy_checks import (
 )
 from rainband.cli.failures import FirstErrors, describe_error
 from rainband.cli.from_storm import StormTarget, storm_options
+from rainband.cli.handover_warnings import read_saved_plan, warn_of_key_changes, warn_of_last_checkpoint
 from rainband.cli.if_changed import find_running_plan, make_fingerprint
 from rainband.cli.loading import TIMEOUT_HELP, wait_through_loading
 from rainband.cli.output import keeping_warnings, one_line, print_error, print_json, print_note, print_text
@@ -128,6 +129,12 @@ inactive_option = click.option("--inactive", is_flag=True, help="Leave the spout
 skip_unloadable_option = click.option(
     "--skip-unloadable", is_flag=True, help="Discard the stored values that the new code cannot load."
 )
+from_last_checkpoint_option = click.option(
+    "--from-last-checkpoint",
+    is_flag=True,
+    help="If the old version cannot save its state within --wait, resume from its last checkpoint. Later rows are "
+    "processed again, or lost if their source cannot repeat them.",
+)
 
 
 def announce_status(was: object, inactive: bool, name: str, report: Callable[[str], None]) -> None:
@@ -163,6 +170,7 @@ def state_options(command: Callable[..., Any]) -> Callable[..., Any]:
 @inactive_option
 @state_options
 @skip_unloadable_option
+@from_last_checkpoint_option
 @click.option("--once", metavar="NAME", help="Drop, rename or skip state only in the first deploy with this name.")
 @requirements_options
 @options.wait_option
@@ -189,6 +197,7 @@ def submit_command(
     drop_state: tuple[str, ...],
     rename_state: tuple[str, ...],
     skip_unloadable: bool,
+    from_last_checkpoint: bool,
     once: str | None,
     requirements: tuple[str, ...],
     wheels: str | None,
@@ -239,6 +248,8 @@ def submit_command(
         raise UsageError("--verify-strict needs --verify", "Add --verify SECONDS")
     if if_changed and not replace:
         raise UsageError("--if-changed needs --replace", "Add --replace")
+    if from_last_checkpoint and not replace:
+        raise UsageError("--from-last-checkpoint needs --replace", "Add --replace")
     if if_changed and not once and (drop_state or rename_state or skip_unloadable):
         what = "with --if-changed, each later change would drop, rename or skip that state again"
         raise UsageError(what, "Name this version with --once NAME")
@@ -289,6 +300,10 @@ def submit_command(
             f"warning: the running version of {topology.name} has requirements, but the new one has none, so its "
             f"workers will lack those packages. Pass --requirements FILE again, or --requirements {NONE} to confirm"
         )
+    if from_last_checkpoint and running_plan is not None:
+        warn_of_last_checkpoint(running_plan, warn)
+    saved_plan = running_plan if start_from is None else read_saved_plan(start_from)
+    warn_of_key_changes(saved_plan, topology.plan, drop_state, renamed, warn)
     if dry_run:
         found = client.dry_run(
             topology, replace=replace, start_from=start_from, drop_state=drop_state, rename_state=renamed,
@@ -315,7 +330,7 @@ def submit_command(
         running = client.submit(
             topology, replace=replace, wait_s=wait_s, start_from=start_from, drop_state=drop_state,
             rename_state=renamed, skip_unloadable=skip_unloadable, active=not inactive,
-            submission=Submission(fingerprint, (once,) if once else ()),
+            submission=Submission(fingerprint, (once,) if once else ()), from_last_checkpoint=from_last_checkpoint,
         )  # fmt: skip
     verb = "accepted" if before is None or not replace else "replaced"
     report(f"{running.name} {verb} after {elapsed_s():.1f} s")

@@ -8,11 +8,13 @@ from typing import TYPE_CHECKING
 import click
 
 from rainband.cli import options
+from rainband.cli.handover_warnings import warn_of_key_changes, warn_of_last_checkpoint
 from rainband.cli.loading import TIMEOUT_HELP
 from rainband.cli.output import format_table, keeping_warnings, print_json, print_note, print_text
 from rainband.cli.shutdowns import ShutdownWatch
 from rainband.cli.submit import (
     announce_status,
+    from_last_checkpoint_option,
     inactive_option,
     parse_renames,
     print_nothing,
@@ -56,6 +58,7 @@ def versions_command(name: str, client: Client, as_json: bool, verbose: bool) ->
 @click.option("--with-state", is_flag=True, help="Also restore the state and positions that it ended with.")
 @inactive_option
 @state_options
+@from_last_checkpoint_option
 @options.wait_option
 @options.cluster_options
 @options.timeout_option(None, TIMEOUT_HELP)
@@ -68,6 +71,7 @@ def rollback_command(
     inactive: bool,
     drop_state: tuple[str, ...],
     rename_state: tuple[str, ...],
+    from_last_checkpoint: bool,
     wait_s: float | None,
     client: Client,
     timeout_s: float | None,
@@ -82,14 +86,22 @@ def rollback_command(
     from rainband.topology.plan import Plan
 
     running = client.topology(name)
-    was = running.summary().status
+    summary = running.summary()
+    was, old_plan = summary.status, Plan.decode(summary.plan)
+    renamed = parse_renames(rename_state)
+    warnings: list[str] = []
+    warn = warnings.append if as_json else print_note
+    if from_last_checkpoint and not with_state:
+        warn_of_last_checkpoint(old_plan, warn)
     shutdowns = ShutdownWatch(running)
     version = running.rollback(
-        to, with_state=with_state, wait_s=wait_s, drop_state=drop_state, rename_state=parse_renames(rename_state),
-        active=not inactive,
+        to, with_state=with_state, wait_s=wait_s, drop_state=drop_state, rename_state=renamed, active=not inactive,
+        from_last_checkpoint=from_last_checkpoint,
     )  # fmt: skip
     since = moment(version.ended_at or 0.0)
-    repeats = repeated(Plan.decode(running.summary().plan), since) if with_state else []
+    plan = Plan.decode(running.summary().plan)
+    warn_of_key_changes(None if with_state else old_plan, plan, drop_state, renamed, warn)
+    repeats = repeated(plan, since) if with_state else []
     tables = running.table_notes() if with_state else []
     if not as_json:
         state = f"the state and positions of {since}" if with_state else "the current state and positions"
@@ -97,10 +109,9 @@ def rollback_command(
         for line in tables:
             print_note(line)
         announce_status(was, inactive, name, print_text)
-    warnings: list[str] = []
     note = print_nothing if as_json else print_note
     with keeping_warnings(warnings):
-        wait_for_workers(running, timeout_s, warnings.append if as_json else print_note, progress=note)
+        wait_for_workers(running, timeout_s, warn, progress=note)
     warnings += shutdowns.report(None if as_json else print_note, timeout_s)
     if as_json:
         if not inactive:

@@ -168,3 +168,21 @@ def test_a_local_run_continues_after_a_crash_and_after_ctrl_c(project):
     assert "--rename-state" in project.start(command, 5000, source=renamed, code=3)
     project.start(f"{command} --rename-state add=plus --workers 2", 5000, source=renamed)
     assert project.query() == [(n, n) for n in range(1, 5001)]
+
+
+def test_a_call_that_never_returns_does_not_block_its_fix(project):
+    go, hung = project.folder.parent / "go", project.folder.parent / "hung"
+    waiting = f"if self.n == 2 and not os.path.exists({str(go)!r}): return\n        if self.n >= self.rows"
+    hanging = f"while tup['n'] == 3: open({str(hung)!r}, 'a').close(); signal.pause()\n        self.sum = Sum("
+    hangs = JOB.replace("if self.n >= self.rows", waiting).replace("self.sum = Sum(", hanging)
+    with LocalCluster(processes=True, supervisors=1, slots=1) as cluster:
+        project.options = ["--nimbus", cluster._processes.cluster.address]
+        project.start("submit", 4, source=hangs)
+        running = cluster.topology("job")
+        running.wait_until(lambda _: len(project.query()) == 2, 60)
+        go.touch()
+        running.wait_until(lambda _: hung.exists(), 60)
+        said = project.start("submit --replace --from-last-checkpoint --wait 1", 4)
+        assert "it resumes from its last checkpoint" in said
+        running.wait_drained(60)
+        assert project.query() == [(1, 1), (2, 2), (3, 3), (4, 4)]

@@ -1,0 +1,109 @@
+"""A deploy warns if it changes a key function, and only then."""
+
+import pytest
+from msgspec import structs
+
+from kit.timed_rows import CONFIG, backlog, timed_cluster, timed_rows
+from rainband.cli.handover_warnings import warn_of_key_changes
+from rainband.streams import StreamBuilder
+from rainband.streams.fingerprints import fingerprint_function
+
+IMPORTS = "import functools, operator, os, re, time\n"
+
+
+def fingerprint(program, path="job.py"):
+    names = {"__name__": path.removesuffix(".py")}
+    exec(compile(IMPORTS + program, path, "exec"), names)
+    return fingerprint_function(names["key"])
+
+
+TEMPLATES = [
+    "key = lambda e: e[{}]",
+    "key = lambda e: e['f{}']",
+    "key = lambda e: e.f{}",
+    "key = lambda e: [part[{}] for part in e][0]",
+    "key = lambda e: e in {{'a', 'b', {}}}",
+    "key = lambda e, at={}: e[at]",
+    "key = operator.itemgetter({})",
+    "key = operator.methodcaller('get', 'f', default={})",
+    "key = functools.partial(lambda at, e: e[at], {})",
+    "key = (lambda at: lambda e: e[at])({})",
+    "key = [str.lower, str.upper][{}]",
+    "key = [lambda e: e[0] + e[1], lambda e: e[0] - e[1]][{}]",
+    "AT = {}\nkey = lambda e: e[AT]",
+    "WORD = re.compile('a{}')\nkey = lambda e: WORD.match(e)[0]",
+    "def pick(e): return pick(e[0]) if e[0] else e[{}]\nkey = lambda e: pick(e)",
+    "@functools.cache\ndef key(e): return e[{}]",
+    (
+        "class Key:\n def __init__(self): self.at, self.made = {}, time.time()\n"
+        " def __call__(self, e): return e[self.at]\nkey = Key()"
+    ),
+    "class Keys:\n def of(self, e): return self.pick(e)\n def pick(self, e): return e[{}]\nkey = Keys().of",
+]
+
+
+@pytest.mark.parametrize("template", TEMPLATES)
+def test_the_fingerprint_changes_only_with_the_function(template):
+    program = template.format(0)
+    assert fingerprint(program) == fingerprint("\n\n# moved\n" + program, "__main__.py")
+    assert fingerprint(program) != fingerprint(template.format(1))
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        ("key = lambda e: e[0]", "def key(row):\n 'The sender.'\n return row[0]"),
+        ("cache = {}\nkey = lambda e: cache.get(e)", "cache = {1: object()}\nkey = lambda e: cache.get(e)"),
+        ("n = 0\ndef key(e):\n global n\n n += 1", "n = 7\ndef key(e):\n global n\n n += 1"),
+        ("key = os.path.basename", "key = os.path.basename"),
+    ],
+)
+def test_what_cannot_change_a_key_keeps_the_fingerprint(before, after):
+    assert fingerprint(before) == fingerprint(after)
+
+
+def job(key):
+    builder = StreamBuilder("shop", CONFIG)
+    builder.source(timed_rows(backlog(3))).key_by(key).count(name="orders")
+    return builder.create_topology()
+
+
+def warnings_of(before, after, dropped=(), renamed=None):
+    warnings = []
+    warn_of_key_changes(before, after, dropped, renamed or {}, warnings.append)
+    return warnings
+
+
+def test_submit_warns_unless_the_state_is_dropped_or_confirmed():
+    before, after = job(lambda row: row[0]).plan, job(lambda row: row[1]).plan
+    (warning,) = warnings_of(before, after)
+    assert "the key function of 'orders' has changed" in warning
+    assert warning.endswith("--drop-state orders")
+    assert warnings_of(job("n").plan, after) == [warning]
+    assert not warnings_of(before, after, dropped=["orders"])
+    assert not warnings_of(before, after, renamed={"orders": "orders"})
+
+
+def test_a_plan_that_cannot_be_compared_causes_no_false_warning():
+    plan, changed = job(lambda row: row["n"]).plan, job(lambda row: row["key"]).plan
+    step = plan.components["orders"]
+    step = structs.replace(step, keyed_by=(structs.replace(step.keyed_by[0], fingerprint=""),))
+    of_earlier_release = structs.replace(plan, components={**plan.components, "orders": step})
+    assert not warnings_of(of_earlier_release, plan)
+    assert warnings_of(of_earlier_release, changed)
+    assert not warnings_of(structs.replace(plan, python="3.10.0"), changed)
+
+
+@pytest.mark.slow
+def test_the_change_appears_in_errors():
+    with timed_cluster() as cluster:
+        cluster.submit(job(lambda row: row[0]))
+        cluster.advance(1)
+        running = cluster.submit(job(lambda row: row[0]), replace=True)
+        cluster.advance(1)
+        assert not running.errors()
+        running = cluster.submit(job(lambda row: row[1]), replace=True)
+        cluster.advance(1)
+        (notice,) = running.errors()
+        assert notice.component == "orders"
+        assert "the key function of 'orders' has changed" in notice.error
