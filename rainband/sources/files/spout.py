@@ -6,7 +6,7 @@ import codecs
 import io
 import json
 import os
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Generator, Iterator, Mapping, Sequence
 from contextlib import closing
 from typing import IO, Any, Self
 
@@ -169,15 +169,24 @@ class FileSpout(SourceSpout[Model]):
     def sample(self, limit: int) -> Block | None:
         """Read up to `limit` records from the first non-empty file, in this process, without converting them to `of`.
         """
+        with closing(self._read_first_file(limit)) as blocks:
+            return next(blocks, None)
+
+    def _read_first_file(self, limit: int) -> Generator[Block, None, None]:
+        """Yield the blocks of the first file that has records."""
         if self._has_changes:
-            return None
+            return
         decoder = Decoder(Fields(self._record_fields(), optional=True), self._format)
         for file, path in self._first_files():
             format = format_of(path, self._format, len(decoder.fields.read))
             with closing(Content(file, path, not isinstance(format, TABLES), self._text.encoding)) as content:
-                if block := records_of(content, format, decoder, self._text).take(path, limit, True):
-                    return with_path(block, path) if self._metadata else block
-        return None
+                records = records_of(content, format, decoder, self._text)
+                has_records = False
+                while block := records.take(path, limit, True):
+                    has_records = True
+                    yield with_path(block, path) if self._metadata else block
+                if has_records:
+                    return
 
     def _first_files(self) -> Iterator[tuple[IO[bytes], str]]:
         if self._process:

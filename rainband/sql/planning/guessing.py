@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Collection, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Collection, Sequence
+from contextlib import closing, suppress
+from itertools import islice
 from typing import Any
 
 import pyarrow as pa
@@ -21,6 +22,7 @@ from rainband.sql.types import NO_VALUES, SQL_TYPES, TIMESTAMPTZ
 
 SAMPLE_ROWS = 20_000
 WIDENINGS = (("BIGINT", "HUGEINT", "DOUBLE"), ("DATE", "TIMESTAMP", TIMESTAMPTZ))
+UNTYPED = ("VARCHAR", "JSON")
 CODE = re.compile(r"0\d+|\+\d+|-?\d{19,}")  # a postal code, a telephone number, an id that a float would round
 SHAPE = str.maketrans("23456789", "11111111")
 LENIENT = Spelling(groups=True)  # what is ambiguous has a type all the same, and reading it says what settles it
@@ -28,8 +30,8 @@ LENIENT = Spelling(groups=True)  # what is ambiguous has a type all the same, an
 
 def guessed_columns(
     table: Table, connection: Connection, by_majority: Collection[str]
-) -> tuple[dict[str, str], list[TextColumn]]:
-    """The types of the columns, and those that are text although they mostly have numbers.
+) -> tuple[dict[str, str], list[TextColumn], list[str]]:
+    """The types of the columns, those that are text although they mostly have numbers, and warnings for any query.
 
     The columns `by_majority` get the type of most of their values. Raises UsageError.
     """
@@ -40,10 +42,10 @@ def guessed_columns(
             raise UsageError(
                 f"{table.name} has no rows yet to infer its types from", "List its columns in CREATE TABLE"
             )
-        return dict.fromkeys(spout.outputs, NO_VALUES), []
+        return dict.fromkeys(spout.outputs, NO_VALUES), [], []
     if isinstance(block.records, pa.RecordBatch):
         relation = connection.from_arrow(block.records)
-        return dict(zip(relation.columns, map(str, relation.types), strict=True)), []
+        return dict(zip(relation.columns, map(str, relation.types), strict=True)), [], []
     rows = [(at, row) for at, row in enumerate(block.decode()) if isinstance(row, tuple)]
     guesser = Guesser(bool(block.columns), table.options.get("time_format"))
     types: dict[str, str] = {}
@@ -52,7 +54,30 @@ def guessed_columns(
         types[name] = guesser.type_of([row[place] for _, row in rows], name.lower() in by_majority)
         if "VARCHAR" in types[name] or "JSON" in types[name]:
             as_text += text_columns(name, [(at, row[place]) for at, row in rows], guesser.type_of, block.origin)
-    return types, as_text
+    warnings = warn_of_last_row(rows, types, guesser, block.origin)
+    if warnings:
+        with closing(spout._read_first_file(SAMPLE_ROWS)) as blocks, suppress(ValueError):  # the run reports damage
+            if any(islice(blocks, 1, 2)):  # the file goes on after the sample
+                warnings = []
+    return types, as_text, warnings
+
+
+def warn_of_last_row(
+    rows: Sequence[tuple[int, tuple[Any, ...]]], types: dict[str, str], guesser: Guesser, origin: Callable[[int], str]
+) -> list[str]:
+    """Return a warning if the last row alone has made a column text, as a row of totals does."""
+    filled = [(at, row) for at, row in rows if any(value not in (None, "") for value in row)]
+    if not filled:
+        return []
+    *others, (last_at, last) = filled
+    for place, (name, kind) in enumerate(types.items()):
+        if kind in UNTYPED and (usual := guesser.type_of([row[place] for _, row in others])) not in UNTYPED:
+            warning = (
+                f"only the last row, at {origin(last_at)}, does not fit the type {usual} of the column {name}: it has "
+                f"{last[place]!r:.60}. It is read like any other row. If it holds totals, leave it out with WHERE"
+            )
+            return [warning]
+    return []
 
 
 def check_header(table: Table) -> None:

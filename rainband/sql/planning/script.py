@@ -437,8 +437,9 @@ class Script:
             return
         if table.connector != "file":
             raise UsageError(f"the columns of {table.name} cannot be inferred", "List them in CREATE TABLE")
-        columns, text_columns = guessed_columns(table, self.binder.connection, self.by_majority)
+        columns, text_columns, warnings = guessed_columns(table, self.binder.connection, self.by_majority)
         self.text_columns += text_columns
+        self.warnings += [warning for warning in warnings if warning not in self.warnings]
         for field, kind in columns.items():
             name = unique(field, table.columns)  # SQL cannot tell t from T
             table.columns[name] = kind
