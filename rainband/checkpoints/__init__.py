@@ -1,6 +1,6 @@
 """checkpoints: the stored format of checkpoints and savepoints, and the code that writes and reads it.
 
-docs/reference/stored-data.md describes the files. The protocol is in worker/checkpointing/ and nimbus/checkpointing/.
+FORMATS.md describes the files. The protocol is in worker/checkpointing/ and nimbus/checkpointing/.
 
     snapshot                     collects the state of one worker's tasks at one moment
     files, pieces                the records of a state file, and their frames and checksums
