@@ -1,4 +1,4 @@
-"""Starts, identifies, watches and ends processes. No other file starts processes.
+"""Starts, identifies, watches and ends the processes that a supervisor runs, such as its workers.
 
 A process is identified by pid, start time and boot id together, because its pid may be reused. Processes are started
 without a shell, each as the leader of its own session, so that all their child processes can be ended with them. They
