@@ -1,5 +1,5 @@
 # Nimbus, two supervisors and the web page. Each has a host name, at which the others reach it.
-# docs/reference/operations/deployment.md explains the variables.
+# docs/operate/docker.md explains the variables.
 name: rainband
 
 x-image: &image

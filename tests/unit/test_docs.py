@@ -55,10 +55,9 @@ def command_lines(page: Path) -> list[str]:
     return [part for part in parts if part.startswith("rainband ")]
 
 
-def service_commands(page: Path) -> Iterator[list[str]]:
-    """What units start: the arguments of `rainband`."""
-    for _, text in blocks(page, "ini"):
-        yield from (shlex.split(line) for line in re.findall(r"^ExecStart=\S+/rainband (.*)$", text, re.MULTILINE))
+def service_commands(unit: Path) -> Iterator[list[str]]:
+    """What a unit starts: the arguments of `rainband`."""
+    return map(shlex.split, re.findall(r"^ExecStart=\S+/rainband (.*)$", unit.read_text(), re.MULTILINE))
 
 
 def parse(arguments: list[str], group: click.Command = commands, path: str = "rainband") -> click.Command:
@@ -117,7 +116,8 @@ def test_command_lines_parse(page: Path, monkeypatch: pytest.MonkeyPatch) -> Non
 
 
 def test_services_start_what_there_is() -> None:
-    started = [arguments for page in PAGES for arguments in service_commands(page)]
+    started = [arguments for unit in (ROOT / "deploy" / "systemd").iterdir() for arguments in service_commands(unit)]
+    assert sorted(arguments[0] for arguments in started) == ["nimbus", "supervisor"]
     services = yaml.safe_load((ROOT / "deploy" / "compose.yaml").read_text())["services"]
     started += [shlex.split(service["command"]) for service in services.values() if "entrypoint" not in service]
     assert {arguments[0] for arguments in started} == {"nimbus", "supervisor", "ui"}
