@@ -80,6 +80,8 @@ def diagnose(statistics: Statistics, has_budget: bool = False, terms: Terms = US
     for task in statistics.tasks:
         if task.concurrency == 0 and (task.host, task.port) in places:
             parts[task.component] = parts.get(task.component, 0.0) + task.busy
+    if not parts and (hold := _held_for_order(statistics, held_back.component, terms)) is not None:
+        return hold
     if not parts:
         return (_full_budget(statistics) if has_budget else None) or _pending_limit(statistics, held_back)
     first, *others = sorted(parts, key=lambda name: parts[name], reverse=True)
@@ -353,6 +355,16 @@ def _full_budget(statistics: Statistics) -> Diagnosis | None:
     bolt = max(held, key=lambda one: one.blocked)
     text = f"`{bolt.component}` waits {percent(bolt.blocked)} of the time for its changed state to be written."
     return Diagnosis(Cause.PENDING_LIMIT, text, "Raise topology.state.memory.mb, or use a faster disk.", bolt.component)
+
+
+def _held_for_order(statistics: Statistics, spout: str, terms: Terms) -> Diagnosis | None:
+    """Explain that a spout waits for a retry in a step that scales with it, as it does after a rescaling."""
+    for name in sorted(terms.of(spout).below & statistics.components.keys()):
+        known = terms.of(name).in_order
+        if known is not None and known.source and not known.steps and statistics.components[name].retrying:
+            text = f"`{spout}` is waiting for rows that `{name}` is retrying, so that they stay in order."
+            return Diagnosis.of(Cause.FAILING, text, see("errors", statistics.name, name), name)
+    return None
 
 
 def _pending_limit(statistics: Statistics, spout: ComponentStatistics) -> Diagnosis:

@@ -283,3 +283,12 @@ def test_health_names_the_option_and_the_tasks_of_the_source():
 def test_health_does_not_offer_the_option_after_state():
     plan = plan_with(lambda rows: rows.key_by("key").count().map(check, rate=5).key_by("key").debounce(1))
     assert "after key_by" in cure_for(plan, "check")
+
+
+def test_health_blames_the_retries_for_a_held_source():
+    components = {
+        "p": ComponentStatistics("p", kind="spout", tasks=2, blocked=1.0),
+        "parse": ComponentStatistics("parse", kind="bolt", tasks=2, retrying=1, executed_per_s=2.0),
+    }
+    diagnosis = diagnose(Statistics("shop", window_s=5.0, components=components), terms=terms_of(job(2).plan))
+    assert diagnosis.text == "`p` is waiting for rows that `parse` is retrying, so that they stay in order."
