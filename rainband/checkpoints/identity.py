@@ -27,7 +27,9 @@ def reads_the_same(old: ComponentPlan, new: ComponentPlan) -> bool:
 
 
 def covers(pattern: str, name: str) -> bool:
-    """Whether both are equal, or `pattern` is a glob or a folder that contains `name`."""
+    """Whether both are equal, or `pattern` is a glob, a folder or a NATS subject filter that contains `name`."""
+    if pattern.endswith(">"):
+        pattern = f"{pattern[:-1]}*"
     return pattern == name or name.startswith(f"{pattern}/") or fnmatchcase(name, pattern)
 
 

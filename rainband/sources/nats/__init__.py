@@ -21,7 +21,10 @@ from rainband.formats import Format, Json
 from rainband.sources.contract import Reader, SourceContext
 from rainband.sources.messages import MessageSource, MessageSpout, Metadata
 from rainband.sources.nats.reader import ALL_SUBJECTS, EARLIEST, LATEST, NatsReader
+from rainband.sources.nats.subjects import overlaps
 from rainband.sources.spout import Model
+
+FORMER = "former partition "  # begins the name of a note
 
 
 class NatsSpout(MessageSpout[Model]):
@@ -82,6 +85,7 @@ class NatsSource(MessageSource):
         "headers": lambda delivery: dict(delivery.message.headers or {}),
     }
     blocking = True
+    _former: Sequence[tuple[str, Any]] = ()  # the filters that only earlier deploys have read, each with its position
 
     def _describe_start(self) -> str:
         return start_text(self.begin)
@@ -107,6 +111,22 @@ class NatsSource(MessageSource):
         names = self.partitions()
         return names.index(partition) % tasks if partition in names else super().task_of(partition, tasks)
 
+    def resume(self, positions: Mapping[str, Any]) -> None:
+        """Every task notes the positions of former filters, because after a crash it gets only its own positions."""
+        feed = self.context.feed
+        notes = feed.stored_notes if feed is not None else {}
+        noted = {name.removeprefix(FORMER): at for name, at in notes.items() if name.startswith(FORMER)}
+        known = {**noted, **positions}
+        current = self.partitions()
+        former = {name: at for name, at in known.items() if name.startswith(f"{self.stream} ") and name not in current}
+        self._former = [(name.partition(" ")[2], at) for name, at in former.items()]
+        if feed is not None:
+            feed.notes.update({FORMER + name: at for name, at in former.items()})
+
+    def former_positions(self, subject: str) -> dict[str, tuple[int, int]]:
+        """The positions of the former filters that overlap `subject`."""
+        return {name: position for name, position in self._former if overlaps(name, subject)}
+
     def open(self, partition: str, position: Any) -> Reader:
         return NatsReader(self, partition.partition(" ")[2], position)
 
@@ -128,16 +148,7 @@ def _checked_subjects(given: Sequence[str]) -> list[str]:
         if not is_valid_subject(subject, allows_wildcards=True):
             raise UsageError(f"NatsSpout: {subject!r:.80} is not a subject", 'Use one like "orders.*" or "orders.>"')
     for first, second in combinations(subjects, 2):
-        if _overlap(first.split("."), second.split(".")):
+        if overlaps(first, second):
             problem = f"NatsSpout: the subjects '{first}' and '{second}' overlap, so messages would be read twice"
             raise UsageError(problem, "Remove or narrow one of them")
     return subjects
-
-
-def _overlap(first: list[str], second: list[str]) -> bool:
-    for pair in zip(first, second, strict=False):
-        if ">" in pair:
-            return True
-        if "*" not in pair and pair[0] != pair[1]:
-            return False
-    return len(first) == len(second)

@@ -18,6 +18,7 @@ from rainband import UsageError, Wakeup
 from rainband.connections.nats import CLOSE_S, NatsConnection
 from rainband.formats import Json
 from rainband.sources.contract import Block, Reader
+from rainband.sources.nats.subjects import covers, find_resume_point
 
 if TYPE_CHECKING:
     from rainband.sources.nats import NatsSource
@@ -51,6 +52,8 @@ class NatsReader(Reader):
     `arrived` is filled by the client's thread. `ready` has what was checked for gaps, and ends at `received`. Of the
     current consumer's messages, `delivered` have arrived, `owed` were sent by the last check, and `pending` are to
     come. `awaited` is how many more the open request asks for.
+
+    `already_read` has the filters of earlier deploys that are ahead of it, each with the last sequence that it read.
     """
 
     def __init__(self, source: NatsSource, subject: str, position: tuple[int, int] | None) -> None:
@@ -60,9 +63,12 @@ class NatsReader(Reader):
         self.consumer = ""
         self.subscription: Any = None
         self.ready: deque[Delivery] = deque()
+        self.already_read: dict[str, int] = {}
+        self.was_empty: bool | None = None if position and not position[0] else False  # None: before a restart
+        self.first_stored = 0  # no message that is older was ever in this filtered mirror
         self.nats = NatsConnection(source.address.server(source.context.task), source.credentials)
         try:
-            self.received = Delivery(*position) if position else self._first_position()
+            self.received = self._resume_position(position)
             self.position = self.received[:2]
             self._start_consumer()
         except Exception:
@@ -81,7 +87,10 @@ class NatsReader(Reader):
         if not (self.ready or self.ended):
             self._pull()
         self.has_unread = bool(self.ready or self.pending) and not self.ended
-        if not (taken := [delivery for delivery in taken if delivery.message is not None]):
+        taken = [delivery for delivery in taken if delivery.message is not None]
+        if self.already_read:
+            taken = self._without_already_read(taken)
+        if not taken:
             return ()
         records = [delivery.message.data for delivery in taken]
         block = self.source.block(taken, records, lambda delivery: f"{self.stream} message {delivery.sequence}")
@@ -110,7 +119,44 @@ class NatsReader(Reader):
             raise UsageError(
                 problem, "Read a stream with the retention 'limits', which may have this one as its source"
             )
+        self._note_first_stored(info["config"], info["state"])
         return info
+
+    def _note_first_stored(self, config: Any, state: Any) -> None:
+        """An empty filtered mirror moves its start to the next message that it stores, which is not a loss."""
+        was_empty = not config.get("max_age") if self.was_empty is None else self.was_empty
+        is_full = 0 < config["max_msgs"] <= state["messages"] or 0 < config["max_bytes"] < 2 * state["bytes"]
+        if was_empty and not is_full and _is_filtered_mirror(config):
+            self.first_stored = state["first_seq"]
+        self.was_empty = not state["messages"]
+
+    def _resume_position(self, stored: tuple[int, int] | None) -> Delivery:
+        """Where to start, given what this filter and those of earlier deploys have read. Sets `already_read`."""
+        positions = {name: Delivery(*at) for name, at in self.source.former_positions(self.subject).items()}
+        if not positions:
+            return Delivery(*stored) if stored else self._first_position()
+        if stored:
+            positions = {self.subject: Delivery(*stored), **positions}
+        info = self._stream_info()
+        sequences = {
+            name: self._sequence_before(at.time_ns + 1) if self._is_replaced(at, info) else at.sequence
+            for name, at in positions.items()
+        }
+        name, is_covered = find_resume_point(self.subject, sequences)
+        start = positions[name]
+        if not is_covered and (first := self._first_position()).sequence < sequences[name]:
+            start = first  # for the subjects that no version has selected
+        self.already_read = sequences
+        return start
+
+    def _without_already_read(self, deliveries: list[Delivery]) -> list[Delivery]:
+        filters = self.already_read.items()
+        self.already_read = {name: last for name, last in filters if last > self.position[0]}
+        return [
+            delivery
+            for delivery in deliveries
+            if not any(delivery.sequence <= last and covers(name, delivery.message.subject) for name, last in filters)
+        ]
 
     def _first_position(self) -> Delivery:
         info, start = self._stream_info(), self.source.begin
@@ -134,7 +180,10 @@ class NatsReader(Reader):
         """Continue after `received`, if the stream is still the same."""
         self._delete_consumer()
         info = self._stream_info()
-        if self._is_replaced(info):
+        if self._is_replaced(self.received, info):
+            if self.subscription is not None:  # the sequences belong to the old stream
+                self.already_read = {}
+                self.first_stored = 0
             problem = f"{self.stream} was recreated or restored, so any unread messages of the old stream are lost"
             self.source.context.report_gap(f"{problem}. Reading continues with the messages that are newer")
             self._advance(self._position_at(self._sequence_before(self.received.time_ns + 1), info))
@@ -166,8 +215,8 @@ class NatsReader(Reader):
     def _has_filter(self) -> bool:
         return self.subject != ALL_SUBJECTS
 
-    def _is_replaced(self, info: Any) -> bool:
-        sequence, time_ns, _ = self.received
+    def _is_replaced(self, position: Delivery, info: Any) -> bool:
+        sequence, time_ns, _ = position
         if sequence > info["state"]["last_seq"]:
             return True
         if stored_ns := self._time_of(sequence):
@@ -280,10 +329,10 @@ class NatsReader(Reader):
         """
         replaces = self.config.get("max_msgs_per_subject", 0) > 0 or self.config.get("allow_rollup_hdrs")
         expires = any(self.config.get(limit, 0) > 0 for limit in ("max_age", "max_msgs", "max_bytes", "allow_msg_ttl"))
-        is_upper_bound = replaces or self._has_filter
+        is_upper_bound = replaces or self._has_filter or _is_filtered_mirror(self.config)
         if holes and is_upper_bound:
             first = first or self._stream_info()["state"]["first_seq"]
-            holes = [range(hole.start, min(hole.stop, first)) for hole in holes]
+            holes = [range(max(hole.start, self.first_stored), min(hole.stop, first)) for hole in holes]
         if missed := sum(map(len, holes)):
             count = f"up to {missed:,}" if is_upper_bound else f"{missed:,}"
             name = f"{self.stream} ({self.subject})" if self._has_filter else self.stream
@@ -294,6 +343,13 @@ class NatsReader(Reader):
             elif (now := self.source.context.now()) >= self.source.noticed_at + NOTICE_S:
                 self.source.noticed_at = now
                 self.source.context.task.report_notice(f"{name}: {count} {REPLACED_OR_PURGED}")
+
+
+def _is_filtered_mirror(config: Any) -> bool:
+    """A mirror keeps the sequences of its origin, so with a filter it has holes by design."""
+    mirror = config.get("mirror") or {}
+    filters = [mirror.get("filter_subject"), *[rule.get("src") for rule in mirror.get("subject_transforms") or ()]]
+    return any(name not in (None, "", ALL_SUBJECTS) for name in filters)
 
 
 def _nanoseconds(text: str) -> int:

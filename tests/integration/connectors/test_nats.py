@@ -3,7 +3,7 @@
 import json
 import os
 from base64 import b64decode, urlsafe_b64encode
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, nullcontext, suppress
 from datetime import UTC, datetime
 from itertools import count
 from uuid import uuid4
@@ -17,6 +17,8 @@ from kit.column_stores import task
 from kit.connectors import check_failing, check_query, one_more, piped, read_bounded, reading, serving, survive, until
 from kit.logins import SECRET, Login, SinkProbe, SpoutProbe, check_login
 from kit.notes import Note, notes
+from kit.queries import WRITTEN, Collect, written
+from kit.reading import keeping, kept
 from kit.sinks import tuples
 from rainband import Batch, FailTuple, LocalCluster, UsageError
 from rainband.connections.addresses import Address, Server
@@ -24,6 +26,8 @@ from rainband.connections.nats import NATS, NatsConnection
 from rainband.formats import Raw
 from rainband.sinks import NatsSink
 from rainband.sources import NatsSpout
+from rainband.sources.nats.reader import NatsReader
+from rainband.streams import StreamBuilder
 from rainband.testing import check_sink, check_source
 
 pytest.importorskip("nats")
@@ -392,3 +396,89 @@ def test_a_leader_change_among_three_servers_loses_and_repeats_nothing():
             until(lambda: len(patiently(target.rows)) >= 300, copy.errors)
             assert sorted(target.rows()) == notes(0, 300)
             assert not [error for error in copy.errors() if "recreated" in str(error) or "expired" in str(error)]
+
+
+@pytest.mark.parametrize("start", ["earliest", "latest"])
+def test_deploys_that_change_the_subjects_repeat_and_skip_nothing(server, start):
+    stream, sent = Stream(server), []
+
+    def send():
+        for region in "eu", "us":
+            sent.extend(rows := notes(len(sent), len(sent) + 5))
+            stream.send(rows, region)
+
+    with LocalCluster() as cluster:
+        running = cluster.submit(keeping(stream.spout(start=start)))
+        until(lambda: stream.request("STREAM.INFO")["state"]["consumer_count"])
+        for subjects, tasks in [(("eu", "us"), 2), (("us", "eu"), 2), (("*",), 2), ((), 1), (("eu", "us"), 1)]:
+            send()
+            until(lambda running=running: len(kept(running)) >= len(sent), running.errors)
+            topology = keeping(stream.spout(*subjects, start=start), tasks=tasks)
+            running = cluster.submit(topology, replace=True, active=False)
+            send()
+            running.activate()
+        until(lambda: len(kept(running)) >= len(sent), running.errors)
+        assert (sorted(kept(running)), running.statistics().errors) == (sent, 0)
+
+
+def test_a_widened_filter_remembers_the_old_ones_across_a_crash(server, monkeypatch, tmp_path):
+    stream = Stream(server)
+    for number, region in enumerate(["asia", "eu", "us"] * 10):
+        stream.send(notes(number, number + 1), region)
+    with LocalCluster() as cluster:
+        running = cluster.submit(keeping(stream.spout("eu", "us"), tasks=2))
+        until(lambda: len(kept(running)) == 20)
+        with monkeypatch.context() as patch:  # so that it stops at its first messages
+            patch.setattr("rainband.sources.nats.reader.PULL_MESSAGES", 4)
+            patch.setattr(NatsReader, "_pull", lambda reader, pull=NatsReader._pull: reader.delivered or pull(reader))
+            running = cluster.submit(keeping(stream.spout("*"), tasks=2), replace=True)
+            until(lambda: len(kept(running)) == 22)
+            running.savepoint(tmp_path / "savepoint")  # which waits for a checkpoint
+        cluster.kill_worker()
+        stream.send(notes(30, 31), "eu")
+        running.wait_until(lambda now: now.workers_running and notes(30, 31)[0] in kept(running), 60)
+        assert sorted(kept(running)) == notes(0, 31)
+
+
+def test_a_source_with_an_automatic_name_may_list_its_subjects(server):
+    stream = Stream(server)
+
+    def copying(*subjects):
+        builder = StreamBuilder("copying")
+        rows = builder.source(stream.spout(*subjects)).map(lambda note: (note.id, note.text))
+        rows.to("sink", Collect(), fields=["id", "text"])
+        return builder.create_topology()
+
+    stream.send(notes(0, 2))
+    with LocalCluster() as cluster:
+        WRITTEN.clear()
+        cluster.submit(copying())
+        until(lambda: len(written()) == 2)
+        cluster.submit(copying("a", "b"), replace=True)
+        stream.send(notes(2, 3))
+        until(lambda: len(written()) >= 3)
+    assert sorted(written()) == notes(0, 3)
+
+
+@pytest.mark.parametrize("is_running", [False, True])
+def test_a_filtered_mirror_reports_only_real_losses(server, is_running):
+    origin, mirror = Stream(server), Stream(server)
+    mirror.request("STREAM.DELETE")
+    config = {"name": mirror.name, "mirror": {"name": origin.name, "filter_subject": f"{origin.name}.eu"}}
+    mirror.request("STREAM.CREATE", config)
+
+    def send(number):
+        origin.send(notes(100, 103), "us")
+        origin.send(notes(number, number + 1), "eu")
+        until(lambda: mirror.request("STREAM.INFO")["state"]["last_seq"] == 4 * (number + 1))
+
+    position = read_to_end(mirror.spout())[2]
+    with reading(mirror.spout(), position) if is_running else nullcontext() as source:
+        send(0)
+        send(1)
+        assert not is_running or (source.take(2), source.errors) == (notes(0, 2), [])
+    ids, reports, position = read_to_end(mirror.spout(), position)
+    assert (ids, reports) == ([0, 1], [])
+    send(2)
+    mirror.request("STREAM.PURGE")
+    assert ["up to 4 messages" in report for report in read_to_end(mirror.spout(), position)[1]] == [True]
