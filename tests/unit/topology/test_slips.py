@@ -256,3 +256,74 @@ def test_max_in_flight_on_a_blocking_bolt(limit, count):
     builder.set_bolt("ask", having(Counts, blocking=True, max_in_flight=limit)()).global_grouping("rows")
     warnings = [warning for warning in builder.create_topology().warnings if "max_in_flight has no effect" in warning]
     assert ["Raise parallelism" in warning for warning in warnings] == [True] * count
+
+
+class Sums(Bolt):
+    outputs = ("n",)
+
+    def execute(self, tup):
+        self.total += tup["n"]
+        self.emit(tup.values)
+
+    def tick(self):
+        self.flush()
+
+    def flush(self):
+        self.emit([self.total])
+
+
+class Inserts(Bolt):
+    def execute(self, tup):
+        self.rows.setdefault(tup["n"], []).append(tup.values)
+
+    def tick(self):
+        self.database.insert(self.rows)
+
+
+class Delegates(Bolt):
+    outputs = ("n",)
+
+    def execute(self, tup):
+        self.sketch.observe(tup["n"])
+
+    def tick(self):
+        self.emit([self.sketch.estimate()])
+
+
+class Caches(Bolt):
+    def execute(self, tup):
+        self.calls += 1
+        self.seen.add(tup["n"])
+        self.cache[tup["n"]] = self.rates[tup["n"]]
+
+    def tick(self):
+        print(self.calls, len(self.cache))
+        self.seen.clear()
+        self.rates = {}
+
+
+class Beats(Bolt):
+    outputs = ("n",)
+
+    def execute(self, tup):
+        self.emit(tup.values)
+
+    def tick(self):
+        self.emit([0])
+
+
+class Totals(StatefulBolt):
+    rows = State(0)
+
+    def execute(self, tup):
+        self.rows += 1
+
+
+@pytest.mark.parametrize(("bolt", "buffers"), [(Sums, 1), (Inserts, 1), (Delegates, 1), (Caches, 0), (Beats, 0)])
+def test_rows_kept_for_a_tick_get_a_warning_in_a_stateful_topology(bolt, buffers):
+    builder = TopologyBuilder("t")
+    builder.set_spout("rows", Rows())
+    builder.set_bolt("bolt", bolt(), config={"topology.tick.tuple.freq.secs": 5}).global_grouping("rows")
+    assert not builder.create_topology().warnings
+    builder.set_bolt("totals", Totals()).global_grouping("rows")
+    assert sum("tick-buffer" in warning for warning in builder.create_topology().warnings) == buffers

@@ -1,0 +1,52 @@
+"""Recognizes a bolt that keeps rows, or their sums, in its attributes until `tick` passes them on."""
+
+from __future__ import annotations
+
+import ast
+import inspect
+import re
+from collections.abc import Iterable, Mapping
+from types import FunctionType
+
+from rainband.topology.inspection import tree_of
+
+EMITS = frozenset(["emit", "emit_many", "emit_direct"])
+COLLECTS = frozenset(["append", "appendleft", "extend", "add", "put", "put_nowait", "update"])
+
+
+def buffers_for_tick(members: Mapping[str, object]) -> bool:
+    """Whether the class with these members does. One that refreshes a cache or emits a heartbeat does not."""
+    on_tick = _find_reachable(members, ["tick"])
+    on_row = _find_reachable(members, ["execute", "execute_batch"])
+    tick_emits = any(EMITS.intersection(method.__code__.co_names) for method in on_tick)
+    if tick_emits and not any(EMITS.intersection(method.__code__.co_names) for method in on_row):
+        return True
+    targets = [ast.unparse(target) for node in _walk(on_row) for target in _find_modified(node, tick_emits)]
+    kept = {attribute[0] for target in targets if (attribute := re.match(r"self\.\w+", target))}
+    reads = [node for node in _walk(on_tick) if isinstance(node, ast.Attribute) and isinstance(node.ctx, ast.Load)]
+    cleared = [node.value for node in reads if node.attr == "clear"]
+    return any(ast.unparse(node) in kept for node in reads if node not in cleared)
+
+
+def _find_reachable(members: Mapping[str, object], names: list[str]) -> list[FunctionType]:
+    """Return these methods, and those that they name."""
+    methods: list[FunctionType] = []
+    for name in names:
+        member = members.get(name)
+        if inspect.isfunction(member) and (method := inspect.unwrap(member)) not in methods:
+            methods.append(method)
+            names += method.__code__.co_names
+    return methods
+
+
+def _walk(methods: Iterable[FunctionType]) -> list[ast.AST]:
+    return [node for tree in map(tree_of, methods) if tree for node in ast.walk(tree)]
+
+
+def _find_modified(node: ast.AST, tick_emits: bool) -> list[ast.expr]:
+    """Return what a node adds to. Caches and statistics are assigned too, so that counts only if `tick` emits."""
+    if isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute) and node.func.attr in COLLECTS:
+        return [node.func.value]
+    if isinstance(node, ast.AugAssign) and (tick_emits or isinstance(node.target, ast.Subscript)):
+        return [node.target]
+    return node.targets if isinstance(node, ast.Assign) and tick_emits else []
