@@ -85,6 +85,8 @@ class FeedSource(MessageSource):
 class FeedSpout(MessageSpout[Model]):
     """Without a `format`, messages are JSON objects, or else text for the only field, "line"."""
 
+    _is_live = True  # as a table, it has no backlog to catch up with
+
     def __init__(
         self,
         source: FeedSource,

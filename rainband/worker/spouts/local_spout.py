@@ -7,7 +7,9 @@ from typing import Any
 
 from rainband.checkpoints.files import SPOUT
 from rainband.checkpoints.snapshot import Restoring, Snapshot
+from rainband.metrics.summary import LAG
 from rainband.topology.context import TopologyContext
+from rainband.worker.flow.task_runner import NEVER
 from rainband.worker.spouts.feeding import SpoutFeed, without_notes
 from rainband.worker.spouts.replay import ReplayingSpout
 from rainband.worker.spouts.task import SpoutTask
@@ -23,6 +25,8 @@ class LocalSpout(LocalTask):
         super().__init__(task.task, context.component, instance, context)
         self.runner = task
         self.saved: tuple[object, bool] | None = None
+        self.is_live: bool = getattr(instance, "_is_live", False)  # it has no backlog, and may never be idle
+        self.first_row_at: float | None = None
 
     @property
     def reliable(self) -> ReplayingSpout | None:
@@ -77,6 +81,20 @@ class LocalSpout(LocalTask):
         if self.reliable is not None:
             return self.reliable.finished and not self.reliable.unfinished.retries
         return self.runner.finished
+
+    @property
+    def will_catch_up(self) -> bool:
+        """Whether it catches up without ever being idle."""
+        return self.is_live or LAG in self.context.metrics.metrics
+
+    def has_been_live(self, now: float) -> bool:
+        """Whether it is a live feed that has had `idle_s` since its first row to send a snapshot."""
+        if not self.is_live or not self.runner.emitter.begun:
+            return False
+        if self.first_row_at is None:
+            self.first_row_at = now
+        idle_s: float = self.instance.idle_s
+        return now - self.first_row_at >= idle_s and self.runner.held_at == NEVER
 
     @property
     def closing_callback(self) -> Callable[[], object]:

@@ -22,6 +22,7 @@ from kit.reading import keeping, kept
 from rainband import LocalCluster
 from rainband.sources import SocketSpout, SseSpout, WebSocketSpout
 from rainband.sources.feeds import reader, sse, tcp, websocket
+from rainband.streams import StreamBuilder
 
 HEAD = b"HTTP/1.1 200 OK\r\ncontent-type: text/event-stream; charset=utf-8\r\n\r\n"
 STAY = object()
@@ -94,6 +95,23 @@ def test_a_socket_reconnects_and_sets_bad_lines_aside(start, cluster):
     assert all(map(re.search, ["utf-8", "exceeds 2,000 bytes", "before its line break"], letters(running, 3)))
     assert any(" closed the connection" in each.error for each in running.errors())
     until(lambda: not outage(running))
+
+
+def test_a_socket_that_is_never_idle_can_be_the_table_of_a_latest_join(start, cluster):
+    def rates(*_):
+        while True:
+            yield b'{"currency": "USD", "rate": 2}\n'
+            threading.Event().wait(0.02)
+
+    feed = SocketSpout("127.0.0.1", start(rates).port, outputs=["currency", "rate"])
+    feed.idle_s = 1
+    builder = StreamBuilder("priced")
+    orders = builder.source([{"currency": "USD", "amount": 3}]).key_by("currency")
+    joined = orders.latest_join(builder.source(feed).key_by("currency"))
+    joined.map(lambda pair: {"total": pair.left["amount"] * pair.right["rate"]}).key_by("total").count(name="count")
+    running = cluster.submit(builder.create_topology())
+    until(lambda: running.state("count", 6))
+    assert running.errors() == ()
 
 
 def test_a_whole_object_needs_no_line_break(start, cluster):
