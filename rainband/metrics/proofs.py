@@ -3,7 +3,7 @@
 1. Its reports are fresh.
 2. Its oldest row under way does not keep ageing.
 3. Its checkpoints complete.
-4. Its event time moves when rows come.
+4. Its event time moves when rows come, and no bolt waits for itself or for a table that never catches up.
 5. Its spouts are not held back all the time, unless they report their lag.
 
 These hold whatever the cause of a fault is, also for causes that nobody has thought of. Each function yields a finding
@@ -17,7 +17,14 @@ from functools import partial
 
 from rainband.legacy_texts import is_held_by_partition
 from rainband.metrics.diagnosis import HELD_BACK, full_places, listed, stuck_workers
-from rainband.metrics.standstill import clock_of, explanation, origin_of, waits_for_time
+from rainband.metrics.standstill import (
+    clock_of,
+    explanation,
+    is_on_waiting_cycle,
+    live_table,
+    origin_of,
+    waits_for_time,
+)
 from rainband.metrics.terms import Terms
 from rainband.metrics.trends import LATELY_S, STUCK_S, Lately
 from rainband.records.health import Finding, Verdict, see
@@ -119,6 +126,16 @@ def of_event_time(now: Statistics, lately: Lately, terms: Terms) -> Iterator[Fin
         return
     components = now.components
     for name in filter(lambda name: waits_for_time(components[name]), components):
+        origin = origin_of(components, name)
+        if is_on_waiting_cycle(components, origin):
+            cure = "List the input that closes the cycle in the side_inputs of a StatefulBolt."
+            yield failing("standstill", explanation(components, name), cure, origin)
+            return
+        if clock_of(components, origin).awaited_spouts:
+            if clock_of(components, origin).still_s < LATELY_S:  # the table may just be loading
+                continue
+            yield degraded("standstill", explanation(components, name), "", live_table(components, origin) or origin)
+            return
         spouts = {one for one in components if components[one].kind == "spout" and name in terms.of(one).below}
         if (spout := undated(now, spouts)) is not None and clock_of(components, name).clock is None:
             text = (
@@ -127,7 +144,6 @@ def of_event_time(now: Statistics, lately: Lately, terms: Terms) -> Iterator[Fin
             cure = "Their times may be missing, or far ahead of the wall clock, such as local times read as UTC."
             yield failing("standstill", text, see("errors", now.name, spout, advice=cure), spout)
             return
-        origin = origin_of(components, name)
         if any(lately.of(spout).keeps_emitting for spout in spouts) and is_late(now, name, origin):
             is_held = is_held_by_partition(clock_of(components, origin))
             cure = f"If that partition has no rows, lower the idle_s of `{origin}`." if is_held else ""

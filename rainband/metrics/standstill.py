@@ -23,8 +23,12 @@ def standstill(components: Mapping[str, ComponentStatistics]) -> str:
 
 def explanation(components: Mapping[str, ComponentStatistics], name: str) -> str:
     """Why the clock of this component stands still."""
-    why = reason(components, origin_of(components, name))
-    still_s = clock_of(components, name).still_s
+    origin, still_s = origin_of(components, name), clock_of(components, name).still_s
+    if spouts := clock_of(components, origin).awaited_spouts:
+        spout = live_table(components, origin)
+        text = f"`{origin}` has waited {still_s:.0f} s for `{spout or spouts[0]}` to catch up."
+        return f"{text} {catch_up_advice(spout)}" if spout else text
+    why = reason(components, origin)
     return f"The watermark has been stuck for {still_s:.0f} s, so no window can close: {why}."
 
 
@@ -37,6 +41,22 @@ def origin_of(components: Mapping[str, ComponentStatistics], name: str) -> str:
         name = above
         passed.add(name)
     return name
+
+
+def live_table(components: Mapping[str, ComponentStatistics], name: str) -> str:
+    """A spout that the bolt waits for to catch up, and that reports no lag, or ''."""
+    spouts = clock_of(components, name).awaited_spouts
+    return next((spout for spout in spouts if spout in components and components[spout].lag is None), "")
+
+
+def catch_up_advice(spout: str) -> str:
+    return f"If `{spout}` is a live feed, set its idle_s below the time between its rows, or its gauge `lag` to 0."
+
+
+def is_on_waiting_cycle(components: Mapping[str, ComponentStatistics], origin: str) -> bool:
+    """Whether the chain that ends at `origin` leads back into itself, so that no row can ever move it."""
+    above = clock_of(components, origin).held_by
+    return above in components and clock_of(components, above).still_s >= STILL_S
 
 
 def waits_for_time(component: ComponentStatistics) -> bool:
@@ -56,6 +76,8 @@ def reason(components: Mapping[str, ComponentStatistics], name: str) -> str:
     """What the component at the beginning of the chain waits for."""
     held_by = clock_of(components, name).held_by
     held_by = f"`{held_by}`" if held_by in components else held_by
+    if is_on_waiting_cycle(components, name):
+        return f"`{name}` and {held_by} are on a cycle, and wait for each other"
     if held_by:
         return f"`{name}` is waiting for {held_by}"
     if components[name].kind == "spout" and not components[name].emitted_per_s:

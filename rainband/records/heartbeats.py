@@ -98,6 +98,8 @@ class EventClock(Record, frozen=True):
     """The event time of a bolt's next window end, timer or ordered tuple, or None."""
     held_by_partition: bool | None = None
     """Whether `held_by` names a partition, or None from workers before 0.6.0."""
+    awaited_spouts: tuple[str, ...] = ()
+    """While a bolt waits for its side inputs, their spouts that have not caught up."""
 
 
 class StateSize(Record, frozen=True):

@@ -159,7 +159,9 @@ class Scope:
 
     def has_caught_up(self, source: object) -> bool:
         """Whether each spout of a side input has finished, has reported a lag of 0, or has been idle."""
-        return self._waits.side(source).has_caught_up
+        side = self._waits.side(source)
+        side.is_awaited = not side.has_caught_up
+        return side.has_caught_up
 
     def set_input_timer(self, source: object, at: object, name: object) -> None:
         """Schedule `on_input_timer(at, name)` for this key, for when a side input's watermark passes `at`."""

@@ -50,6 +50,7 @@ class SideInputs:
         self.is_due = False  # it has work that neither tuples nor the watermark have caused
         self.kept: list[Tuple] = []
         self.ask_at = BEGINNING
+        self.has_noticed = False  # that they wait for a spout that may never catch up
 
     @property
     def is_full(self) -> bool:

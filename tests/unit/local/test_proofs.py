@@ -7,6 +7,7 @@ import pytest
 
 from rainband import (
     Bolt,
+    LatestJoinBolt,
     LocalCluster,
     ManualBolt,
     ReliableSpout,
@@ -245,3 +246,64 @@ def test_a_bolt_that_may_not_get_more_tasks_is_not_told_to(cluster):
     running = cluster.submit(job(Rows(0.1), Calls(0.5, max_in_flight=2), config={"topology.max.task.parallelism": 1}))
     cluster.advance(8)
     assert running.statistics().diagnosis.cure == "Raise its max_in_flight, which is 2."
+
+
+class Adjusts(StatefulBolt):
+    outputs = ("n",)
+    lateness_s = 0
+
+    def execute(self, tup):
+        if tup.component == "rows":
+            self.set_timer(tup.time + 600)
+            self.emit([tup["n"]])
+
+    def on_timer(self, at, name):
+        pass
+
+
+class AdjustsOnTheSide(Adjusts):
+    side_inputs = ("window",)
+
+
+class EmittingWindows(Windows):
+    outputs = ("n",)
+
+
+@pytest.mark.parametrize("bolt", [Adjusts(), AdjustsOnTheSide()], ids=["main", "side"])
+def test_bolts_that_wait_for_each_other_are_warned_of_and_failing(cluster, bolt):
+    builder = TopologyBuilder("job", config={"topology.spout.wait.ms": 100})
+    builder.set_spout("rows", Rows(count=3))
+    builder.set_bolt("adjusts", bolt).global_grouping("rows").global_grouping("window")
+    builder.set_bolt("window", EmittingWindows(1)).global_grouping("adjusts")
+    topology = builder.create_topology()
+    running = cluster.submit(topology)
+    cluster.advance(14)
+    health = running.statistics().health
+    is_stuck = not bolt.side_inputs
+    assert sum("side_inputs" in warning for warning in topology.warnings) == is_stuck
+    assert [(finding.verdict, "side_inputs" in finding.cure) for finding in health.findings] == [
+        ("failing", True)
+    ] * is_stuck
+
+
+class Joined(LatestJoinBolt):
+    outputs = ("n",)
+    table = "table"
+
+    def match(self, tup, row):
+        self.emit([tup["n"]])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("workers", [1, 3])
+def test_a_table_that_never_catches_up_is_named_with_its_idle_s(cluster, workers):
+    running = cluster.submit(job([Rows(count=3), Rows(5)], Joined(), config={"topology.workers": workers}))
+    cluster.advance(15)
+    (notice,) = running.errors()
+    assert "If `table` is a live feed, set its idle_s" in notice.error
+    assert "If `table` is a live feed, set its idle_s" in running.statistics().standstill
+    assert running.statistics().health.findings == ()  # it may be loading
+    cluster.advance(50)
+    (finding,) = running.statistics().health.findings
+    assert (finding.verdict, finding.component) == ("degraded", "table")
+    assert "idle_s" in finding.text
