@@ -11,19 +11,13 @@ from contextlib import closing
 import pytest
 from servers import free_port
 
-from kit.releases import PROMISES, breaks, check_shop, parse, sample_fixture, surface_today
+from kit.releases import BEAM_SURFACE, breaks, check_shop, parse, sample_fixture, surface_today
 
 sample = sample_fixture("beam.zip", is_costly=True)
 
 
-@pytest.fixture(scope="module")
-def today():
-    return surface_today("beam")
-
-
-@pytest.mark.parametrize("listing", sorted(PROMISES.glob("releases/*/beam.txt")), ids=lambda path: path.parent.name)
-def test_the_surface_has_only_grown(listing, today):
-    assert list(breaks(parse(listing.read_text()), today)) == []
+def test_the_surface_has_only_grown():
+    assert list(breaks(parse(BEAM_SURFACE.read_text()), surface_today("beam"))) == []
 
 
 def was_pickled_here(sample):

@@ -15,6 +15,7 @@ changes = sample_fixture("changes.zip", is_costly=True, takes_oldest=False)
 steps = sample_fixture("steps.zip", is_costly=True, takes_oldest=False)
 chains = sample_fixture("chains.zip", is_costly=True)
 blocks = sample_fixture("blocks.zip", is_costly=True)
+logs = sample_fixture("logs.zip", is_costly=True)
 
 SOURCES = "iterable webhook postgres_growing mariadb_growing postgres_changes kafka redis rabbitmq mqtt".split()
 
@@ -55,6 +56,14 @@ def test_the_position_of_a_source(sources, name):
         missing("there is no Kafka")
     try:
         check_position(name)
+    except Unavailable as error:
+        missing(error)
+
+
+@pytest.mark.parametrize("name", ["nats", "mysql_changes"])
+def test_the_position_in_a_log(logs, name):
+    try:
+        check_position(name, module="logs_job")
     except Unavailable as error:
         missing(error)
 

@@ -1,4 +1,4 @@
-"""Opens the samples and the lists of public names that earlier releases have stored in tests/unit/promises."""
+"""Opens the samples and the list of public names that earlier releases have stored in tests/unit/promises."""
 
 import json
 import os
@@ -7,6 +7,7 @@ import shutil
 import subprocess
 import sys
 from contextlib import suppress
+from importlib import import_module
 from pathlib import Path
 
 import pytest
@@ -15,7 +16,9 @@ from rainband import LocalCluster, NotReached
 
 PROMISES = Path(__file__).parents[1] / "unit" / "promises"
 JOBS = PROMISES / "job"
-RELEASES = ["256525f", "fc7e9dff", "b7059b58", "40e9d2e0", "79a038e6", "caf59a26", "3ed2be9c"]
+SURFACE = PROMISES / "surface.txt"
+BEAM_SURFACE = PROMISES / "beam.txt"
+RELEASES = ["256525f", "fc7e9dff", "b7059b58", "40e9d2e0", "79a038e6", "caf59a26", "3ed2be9c", "96758e8e"]
 
 
 def parse(text):
@@ -58,11 +61,11 @@ def sample_fixture(name, *, is_costly=False, takes_oldest=True):
     return unpacked
 
 
-def check_position(name, *, virtual_clock=False):
-    """A source of sources_job.py continues from its savepoint: as it was pickled then, and as it is made today."""
+def check_position(name, *, virtual_clock=False, module="sources_job"):
+    """A source of that module continues from its savepoint: as it was pickled then, and as it is made today."""
     import sources_job as job
 
-    source = getattr(job, name)
+    source = getattr(import_module(module), name)
     with source() as (today, send, secret):
         pickled = pickle.loads(Path(f"{name}.spout").read_bytes())
         spouts = [pickled, today]

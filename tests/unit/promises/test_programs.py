@@ -1,28 +1,18 @@
 """Programs for earlier releases keep working: the public surface may grow, but nothing in it goes or changes."""
 
 import pkgutil
-from pathlib import Path
 
 import msgspec
 import pytest
 
-from kit.releases import breaks, parse, surface_today
+from kit.releases import SURFACE, breaks, parse, surface_today
 from rainband import Bolt, InvalidTopology, Spout, TopologyBuilder, complete_topology
 from rainband.topology.plan import Plan
 from rainband.topology.validate import plan_of
 
-HERE = Path(__file__).parent
-listings = pytest.mark.parametrize("listing", sorted(HERE.glob("releases/*/surface.txt")), ids=lambda p: p.parent.name)
 
-
-@pytest.fixture(scope="module")
-def surface():
-    return surface_today()
-
-
-@listings
-def test_the_surface_has_only_grown(listing, surface):
-    assert list(breaks(parse(listing.read_text()), surface)) == []
+def test_the_surface_has_only_grown():
+    assert list(breaks(parse(SURFACE.read_text()), surface_today())) == []
 
 
 def test_what_counts_as_a_break():
@@ -31,9 +21,8 @@ def test_what_counts_as_a_break():
     assert list(breaks(before, parse("f | a | b=2 | needs c"))) == ["f has lost b=1", "f now needs c", "g is gone"]
 
 
-@listings
-def test_paths_in_stored_pickles_resolve(listing):
-    paths = [name.split()[1] for name in parse(listing.read_text()) if name.startswith("pickled ")]
+def test_paths_in_stored_pickles_resolve():
+    paths = [name.split()[1] for name in parse(SURFACE.read_text()) if name.startswith("pickled ")]
     assert paths
     assert all(isinstance(pkgutil.resolve_name(path), type) for path in paths)
 

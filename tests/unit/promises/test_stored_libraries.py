@@ -12,6 +12,7 @@ sources = sample_fixture("sources.zip")
 steps = sample_fixture("steps.zip")
 blocks = sample_fixture("blocks.zip")
 mirror = sample_fixture("mirror.zip")
+logs = sample_fixture("logs.zip")
 
 
 @pytest.mark.slow
@@ -76,3 +77,13 @@ def test_a_folder_mirror_finds_what_changed_since_its_savepoint(mirror):
         running.wait_until(lambda _: len(job.changes_of(running)) >= 6, 90)
         changes = [change for change in job.changes_of(running) if change[0] != "snapshot"]
         assert changes == [("delete", "deleted.txt"), ("insert", "added.txt"), ("update", "edited.txt")]
+
+
+def test_elements_that_wait_in_debounce(logs):
+    import logs_job
+    import sources_job
+
+    with LocalCluster(virtual_clock=True) as cluster:
+        running = cluster.submit(logs_job.debounced(follow=False), start_from="debounced.savepoint")
+        running.wait_drained(120)
+        assert sorted(sources_job.kept(running)) == [3, 4]
