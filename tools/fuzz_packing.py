@@ -9,8 +9,11 @@ import os
 import subprocess
 import sys
 import tempfile
+from datetime import UTC, date, datetime
+from decimal import Decimal
 from pathlib import Path
 from random import Random
+from uuid import UUID
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "tests"))
 
@@ -18,11 +21,14 @@ from kit.twins import compiled_twins
 from rainband.messaging import packing
 
 SCALARS = (None, True, 0, -33, 300, -(1 << 63), 1 << 40, 0.5, "", "word", "é" * 20, "x" * 300, b"\x00", b"y" * 256)
+MOMENTS = (date(2024, 2, 29), datetime.max, datetime(2026, 3, 1, 12, 5, 59, 70_000, UTC))
+DECIMALS = tuple(map(Decimal, ("1", "1.50", "-1E+300", "sNaN12", "1" * 16, "9" * 300)))
+VALUES = (*SCALARS, *MOMENTS, *DECIMALS, UUID(int=0), UUID(int=(1 << 128) - 2))
 
 
 def random_value(random: Random, depth: int) -> object:
     if depth == 0 or random.random() < 0.6:
-        return random.choice(SCALARS)
+        return random.choice(VALUES)
     count = random.choice((0, 1, 2, 17))
     parts = [random_value(random, depth - 1 if count < 3 else 0) for _ in range(count)]
     return parts if random.random() < 0.5 else {f"k{number}": part for number, part in enumerate(parts)}
@@ -45,15 +51,17 @@ def fuzz(inputs: int, seed: int) -> None:
         if number % 50 == 0:
             width, count = random.randint(0, 3), random.randint(1, 2)
             rows = [tuple(random_value(random, 3) for _ in range(width)) for _ in range(count)]
-            whole = b"".join(map(packing.encode, rows))
+            whole = b"".join(packing.encode(packing.with_extensions(row)) for row in rows)
         data = damaged(whole, random)
         found = twins.unpack_rows(data, count, width, recent)
         if found is not None:
             accepted += 1
             assert repr(found) == repr(packing.unpack_rows(data, count, width, recent)), data
             ours, theirs = bytearray(), bytearray()
-            end = twins.pack_row(ours, 0, found[0])
-            assert end == packing.pack_row(theirs, 0, found[0]), data
+            limits = random.choice((random.randrange(64), packing.ROW_BYTES_MAX)), random.random() < 0.9
+            end = twins.pack_row(ours, 0, found[0], *limits)
+            assert end == packing.pack_row(theirs, 0, found[0], *limits), data
+            assert twins.has_plain_types(found[0]), data
             assert end < 0 or ours[:end] == theirs, data
     print(f"{inputs:,} inputs, {accepted:,} of them accepted, no fault")
 

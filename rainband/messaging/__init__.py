@@ -18,7 +18,7 @@ violates the protocol is dropped and counted. The only exception that a peer can
 bounded, and so is every map whose keys come from other processes. Only this package and `host` import `zmq`, and
 nothing here depends on bolts.
 
-A fixed set of types travels, and the receiver gets exactly what was sent. The four functions of `packing.py` have twins
+A fixed set of types travels, and the receiver gets exactly what was sent. Five functions of `packing.py` have twins
 in C (`packing.h`), which `setup.py` lets mypyc call in their place. So they cost no Python call, and need no module of
 their own. The C decoder uses recent short texts again, which saves their memory and their hashes.
 `topology/prefetching.h` is such a twin, too: while a bolt runs, it has the processor load the next tuples of the inbox.

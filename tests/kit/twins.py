@@ -8,9 +8,10 @@ from types import SimpleNamespace
 
 from rainband.messaging import packing
 
-VALUE, NUMBER = ctypes.py_object, ctypes.c_int64
+VALUE, NUMBER, TRUTH = ctypes.py_object, ctypes.c_int64, ctypes.c_bool
 SIGNATURES = {
-    "pack_row": (NUMBER, VALUE, NUMBER, VALUE),
+    "has_plain_types": (TRUTH, VALUE),
+    "pack_row": (NUMBER, VALUE, NUMBER, VALUE, NUMBER, TRUTH),
     "unpack_rows": (VALUE, VALUE, NUMBER, NUMBER, VALUE),
     "put_number": (NUMBER, VALUE, NUMBER, NUMBER, NUMBER),
     "number_at": (NUMBER, VALUE, NUMBER, NUMBER),

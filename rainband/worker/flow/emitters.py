@@ -19,7 +19,7 @@ from rainband.clock import to_seconds
 from rainband.errors import ArgumentForgotten, EmitRefused, ValueRefused
 from rainband.groupings.choosers import Shuffle
 from rainband.messaging.columns import surely_sendable
-from rainband.messaging.packing import pack_row
+from rainband.messaging.packing import has_plain_types
 from rainband.messaging.values import PLAIN_TYPES, check_value
 from rainband.topology import advice
 from rainband.topology.tuples import CLOSED, Source, Tuple
@@ -88,7 +88,6 @@ class Emitter:
         self.active = False
         self.check_thread: Callable[[], object] | None = None  # set if user code has started threads
         self.time = 0.0
-        self.scratch = bytearray()
 
     @property
     def emitted(self) -> int:
@@ -163,8 +162,7 @@ class Emitter:
             kind = type(value)
             # Comparing with three types first is faster than a lookup in the set.
             if kind is not str and kind is not int and kind is not float and kind not in PLAIN_TYPES:
-                # Packing is the fastest way to look at all parts of lists and dicts.
-                if (kind is not dict and kind is not list) or pack_row(self.scratch, i64(0), row) < 0:
+                if not has_plain_types(row):
                     self.check_types(row, out)
                 break
         return row

@@ -18,7 +18,7 @@ from typing import Final
 from mypy_extensions import i64
 
 from rainband.acker.tree import Tree
-from rainband.messaging.packing import pack_row
+from rainband.messaging.packing import ROW_BYTES_MAX, pack_row
 from rainband.topology.tuples import Source
 from rainband.worker.flow.run_queue import RunQueue
 from rainband.worker.flow.wire import ASK, REPORT_BYTES, IdBuffer
@@ -68,11 +68,22 @@ class Outbox:
 
     `link_is_full`: too many bytes are in transit to that worker, so tuples wait in the overflow of their targets.
     `under_way` is how many tuples may be in transit. A good frame has at most a quarter of them, so that neither worker
-    waits for the other, and never more than HOLD_ROWS.
+    waits for the other, and never more than HOLD_ROWS. No packed row is larger than `value_bytes_max`, so its values
+    need no check of their size. For `extends`, see `pack_row`.
     """
 
-    def __init__(self, address: str, run_queue: RunQueue, under_way: int) -> None:
+    def __init__(
+        self,
+        address: str,
+        run_queue: RunQueue,
+        under_way: int,
+        *,
+        value_bytes_max: int = ROW_BYTES_MAX,
+        extends: bool = True,
+    ) -> None:
         self.address = address
+        self.row_bytes_max: i64 = min(ROW_BYTES_MAX, value_bytes_max)
+        self.extends = extends
         self.run_queue = run_queue
         self.good_frame_rows: i64 = max(1, min(HOLD_ROWS, under_way // HOLD_SHARE))
         self.batches: list[TupleBatch] = []
@@ -110,7 +121,7 @@ class Outbox:
         if batch is None or source is not self.last_source or batch.credited is not credited or batch.is_full:
             batch = self.batch_for(source, credited)
         if batch.is_plain:
-            end = pack_row(batch.packed, batch.packed_size, row)
+            end = pack_row(batch.packed, batch.packed_size, row, self.row_bytes_max, self.extends)
             if end >= 0:
                 batch.packed_size = end
             else:

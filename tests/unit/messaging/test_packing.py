@@ -1,8 +1,11 @@
 """Plain rows come back as they were written, and the C twins agree with packing.py."""
 
 from collections import OrderedDict
-from datetime import UTC, datetime
+from datetime import UTC, date, datetime, timedelta, timezone
+from decimal import Decimal
 from enum import IntEnum
+from uuid import UUID
+from zoneinfo import ZoneInfo
 
 import pytest
 from hypothesis import example, given
@@ -23,6 +26,7 @@ SCALARS = st.one_of(
     st.text(max_size=40),
     st.sampled_from([23, 24, 25, 31, 32, 255, 256]).flatmap(lambda size: st.sampled_from(["a" * size, b"b" * size])),
     st.binary(max_size=8),
+    st.dates() | st.datetimes(timezones=st.sampled_from([None, UTC])) | st.uuids() | st.decimals(),
     st.sampled_from(["\ud83d", (1,), {1: 2}]),
 )
 VALUES = st.recursive(SCALARS, lambda parts: st.lists(parts) | st.dictionaries(st.text(max_size=3), parts))
@@ -31,6 +35,25 @@ ROWS = st.lists(VALUES, max_size=3).map(tuple)
 
 class Colour(IntEnum):
     RED = 1
+
+
+EXTENDED = [
+    date.min,
+    datetime.max,
+    datetime(1969, 12, 31, 23, 59, 59, 1, UTC),
+    UUID(int=1),
+    UUID(int=(1 << 128) - 2),
+    *map(Decimal, ["0", "-0", "1.50", "1.5E+400", "-Infinity", "sNaN12", "1" * 16, "1" * 256]),
+]
+ODD_EXTENDED = [
+    datetime(2026, 1, 1, fold=1),
+    datetime(2026, 1, 1, tzinfo=timezone(timedelta(0), "GMT")),
+    datetime(2026, 1, 1, tzinfo=ZoneInfo("UTC")),
+    type("Day", (date,), {})(2026, 1, 1),
+    type("Moment", (datetime,), {})(2026, 1, 1),
+    type("Id", (UUID,), {})(int=1),
+    type("Money", (Decimal,), {})(1),
+]
 
 
 @pytest.fixture(scope="module")
@@ -44,11 +67,11 @@ def each(request):
     return packing if request.param == "Python" else request.getfixturevalue("c_twins")
 
 
-def packed(twins, *rows):
+def packed(twins, *rows, bytes_max=ROW_BYTES_MAX, extends=True):
     """The bytes of the rows, or None if one is refused."""
     buffer, end = bytearray(), 0
     for row in rows:
-        if (end := twins.pack_row(buffer, end, row)) < 0:
+        if (end := twins.pack_row(buffer, end, row, bytes_max, extends)) < 0:
             return None
     return bytes(buffer[:end])
 
@@ -69,6 +92,7 @@ def nested(depth):
 def test_both_write_the_same_bytes_and_read_back_the_row(c_twins, row):
     data = packed(packing, row, row)
     assert packed(c_twins, row, row) == data
+    assert data is None or (packing.has_plain_types(row) and c_twins.has_plain_types(row))
     if data is not None:  # repr tells 1 from True and 1.0, and has NaN equal to itself
         assert {repr(unpacked(twins, data, 2, len(row))) for twins in (packing, c_twins)} == {repr([row, row])}
 
@@ -85,11 +109,31 @@ def test_c_accepts_damaged_bytes_only_if_python_reads_the_same(c_twins, row, at,
 
 @pytest.mark.parametrize(
     "value",
-    [(1,), {1}, {1: 2}, OrderedDict(), Colour.RED, 1 << 63, "\ud83d", bytearray(), datetime(2026, 1, 1, tzinfo=UTC)],
+    [(1,), {1}, {1: 2}, OrderedDict(), Colour.RED, 1 << 63, "\ud83d", bytearray(), *ODD_EXTENDED],
     ids=ascii,
 )
 def test_what_would_not_come_back_as_it_is_is_left_to_the_codec(each, value):
     assert packed(each, (value,)) is packed(each, ([{"deep": value}],)) is None
+
+
+@pytest.mark.parametrize("value", EXTENDED, ids=lambda value: repr(value)[:30])
+def test_extensions_come_back_as_they_were_and_can_be_turned_off(each, value):
+    row = (value, {"z": [value], "a": None})
+    assert packed(each, row) == packed(packing, row)
+    assert repr(unpacked(each, packed(each, row), 1, 2)) == repr([row])
+    assert each.has_plain_types(row)
+    assert packed(each, row, extends=False) is packed(each, row, bytes_max=len(packed(each, row)) - 1) is None
+
+
+@pytest.mark.parametrize("value", [object(), {object(): 1}, Colour.RED, *ODD_EXTENDED])
+def test_the_check_leaves_other_types_to_the_codec(each, value):
+    assert not each.has_plain_types((value,))
+    assert not each.has_plain_types((1, [{"first": 1, "deep": value}]))
+
+
+@pytest.mark.parametrize(("release", "allows"), [("", False), ("0.7.9", False), ("0.8.0", True), ("0.10.0rc1", True)])
+def test_topologies_of_earlier_releases_use_no_extensions(release, allows):
+    assert packing.allows_extensions(release) is allows
 
 
 def test_rows_have_limits_in_size_and_depth(each):
@@ -100,6 +144,7 @@ def test_rows_have_limits_in_size_and_depth(each):
     endless = []
     endless += [endless] * 100
     assert packed(each, (endless,)) is None
+    assert not each.has_plain_types((endless,))
 
 
 @pytest.mark.parametrize(
@@ -114,6 +159,12 @@ def test_rows_have_limits_in_size_and_depth(each):
         (b"\x91\xa1\xff", 1, 1),
         (b"\x91\xdc\xff\xff", 1, 1),
         (b"\x01", 1, 1),
+        (b"\x91\xd6\x01\x07\xea\x02\x1e", 1, 1),  # February 30
+        (b"\x91\xd6\x01\x07\xea\x02", 1, 1),
+        (b"\x91\xd6\x02\x07\xea\x02\x01", 1, 1),
+        (b"\x91\xd4\x04\x00", 1, 1),
+        (b"\x91\xd4\x05x", 1, 1),
+        (b"\x91\xd4\x63\x00", 1, 1),
     ],
 )
 def test_other_bytes_are_refused(each, data, count, width):

@@ -1,8 +1,10 @@
 """Tuples between workers: rows of every sort keep their order, and frames are few, full and read when they are due."""
 
-from datetime import date
+from datetime import UTC, date, datetime
+from decimal import Decimal
 from random import Random
 
+import msgspec
 import pytest
 
 from kit.bench import Bench
@@ -11,12 +13,14 @@ from rainband import Bolt, Spout, TopologyBuilder
 from rainband.errors import WireError
 from rainband.groupings.choosers import Preference
 from rainband.messaging.frames import BATCH, DATA, LOAD, parse, records
+from rainband.messaging.packing import ROW_BYTES_MAX
 from rainband.worker.flow.outbox import HOLD_PASSES, HOLD_S, Outbox
 from rainband.worker.flow.run_queue import RunQueue
 from rainband.worker.flow.wire import IdBuffer, all_roots, tuples_in
 from rainband.worker.scheduling.loop import READ_TUPLES, SPILL_S
 
 MIXED = ["a", {"b": [1, 2.0, None]}, date(2026, 1, 2), 7, "c" * 5000, (1, 2), True, 1 << 70, "\ud83d", b"d"]
+MIXED += [{"at": datetime(2026, 1, 2, tzinfo=UTC)}, datetime(2026, 1, 2, fold=1), Decimal("1.50"), "e" * ROW_BYTES_MAX]
 
 
 class Values(Spout):
@@ -43,8 +47,8 @@ class Keep(Bolt):
         self.seen.append(tup[0])
 
 
-def two_workers(values):
-    builder = TopologyBuilder("crossing")
+def two_workers(values, config=None):
+    builder = TopologyBuilder("crossing", config)
     builder.set_spout("values", Values(values))
     builder.set_bolt("keep", Keep()).shuffle_grouping("values")
     bench = Bench.placed(builder, {"keep": 1})
@@ -60,11 +64,49 @@ def allow_pending(worker, size):
 
 
 def test_plain_and_other_rows_arrive_as_they_were_and_in_order():
-    values = Random(1).choices(MIXED, [40, 40] + [1] * 8, k=2000)
+    values = Random(1).choices(MIXED, [40, 40] + [1] * 12, k=2000)
     bench, _, _ = two_workers(values)
     bench.run_drained()
     assert ascii(bench.instances("keep")[0].seen) == ascii(values)
     assert sorted(bench.instances("values")[0].acked) == list(range(len(values)))
+
+
+@pytest.mark.parametrize(("release", "is_packed"), [("0.7.0", False), ("0.8.0", True)])
+def test_a_topology_that_may_have_older_workers_sends_only_what_they_read(release, is_packed, monkeypatch):
+    monkeypatch.setattr("rainband.topology.validate.VERSION", release)
+    values = [{"day": date(2026, 1, 2)}] * 2000
+    bench, _, _ = two_workers(values)
+    frames = []
+    bench.hub.fate = lambda source, target, frame: frames.append(frame) or [0.0]
+    bench.run_drained()
+    messages = [record for frame in frames if parse(frame).kind == BATCH for record in records(frame)]
+    assert {bool(msgspec.msgpack.decode(data)[7]) for kind, _, data in messages if kind == DATA} == {is_packed}
+    assert bench.instances("keep")[0].seen == values
+
+
+def test_a_low_limit_for_values_also_applies_to_plain_rows():
+    bench, _, _ = two_workers(["a" * 900, "b" * 2000, "c"], {"topology.max.value.bytes": 1024})
+    bench.run_drained()
+    assert bench.instances("keep")[0].seen == ["a" * 900, "c"]
+
+
+class Labelled(Bolt):
+    outputs, blocking = ("value",), True
+
+    def execute(self, tup):
+        for number in range(50):
+            self.emit([{"from": "thread", "number": 50 * tup[0]["number"] + number}])
+
+
+def test_rows_from_threads_and_from_the_loop_do_not_mix():
+    builder = TopologyBuilder("crossing")
+    builder.set_spout("values", Values([{"from": "loop", "number": number} for number in range(20)]))
+    builder.set_bolt("threads", Labelled()).shuffle_grouping("values")
+    builder.set_bolt("keep", Keep()).all_grouping("values").all_grouping("threads")
+    bench = Bench.placed(builder, {"keep": 1})
+    bench.run_drained()
+    seen = sorted((value["from"], value["number"]) for value in bench.instances("keep")[0].seen)
+    assert seen == [("loop", number) for number in range(20)] + [("thread", number) for number in range(1000)]
 
 
 def test_a_pass_reads_only_the_frames_that_it_can_execute():
