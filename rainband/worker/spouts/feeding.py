@@ -20,6 +20,7 @@ from rainband.topology.feed import SourceBatch, Wakeup
 from rainband.topology.pace import allows_fast_pace
 from rainband.topology.streams import DEFAULT
 from rainband.watermarks.progress import BEGINNING
+from rainband.worker.flow.emitters import row_taker_of
 from rainband.worker.letters.letter import Letter
 from rainband.worker.spouts.replay import ReplayingSpout
 from rainband.worker.spouts.task import SpoutTask
@@ -89,10 +90,14 @@ class SpoutFeed:
 
     def room(self) -> int:
         emitter = self.spout.emitter
+        rows_max = BATCH_ROWS
+        # SQL sends a batch as one tuple, and a row taker needs none, so neither fills an inbox.
+        if not self.has_own_batches and (emitter.default is None or row_taker_of(emitter.default) is None):
+            rows_max = max(1, min(BATCH_ROWS, int(self.task.full_at - emitter.begun)))
         if emitter.by_turn or not emitter.acking:
-            return min(BATCH_ROWS, emitter.setup.credit_limit)
+            return min(rows_max, emitter.setup.credit_limit)
         room = min(int(self.task.pending_limit) - len(emitter.pending), self.spout.unfinished.room())
-        return max(1, min(BATCH_ROWS, room))
+        return max(1, min(rows_max, room))
 
     def send(self, batch: SourceBatch) -> int:
         self.sent += 1

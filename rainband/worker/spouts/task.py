@@ -13,6 +13,7 @@ from mypy_extensions import i64, mypyc_attr
 
 from rainband.acker.tree import Tree
 from rainband.metrics.histogram import Histogram
+from rainband.worker.flow.bulk import UNLIMITED
 from rainband.worker.flow.emitters import SpoutEmitter
 from rainband.worker.flow.outbox import HOLD_ROWS, HOLD_SHARE
 from rainband.worker.flow.run_queue import UNKNOWN, Cause
@@ -89,6 +90,7 @@ class SpoutTask(GatedTask):
         self.sleep: SourceSleep | None = None  # if it reads a source, which may wake it
         self.paused_until = 0.0
         self.budget: i64 = 64
+        self.full_at: i64 = UNLIMITED  # `emitter.begun` at which an inbox here is full: see scheduling/spilling.py
         self.pause_s = 0.0  # length of the last pause after an error
         self.call_s = 0.0
         self.burst = burst
@@ -441,6 +443,8 @@ class SpoutTask(GatedTask):
                 break
             if self.finished:
                 more = False
+                break
+            if 2 * emitter.begun - before > self.full_at:  # another call with as many rows would not fit
                 break
         emitter.forbid_emits()
         if calls > 0:
