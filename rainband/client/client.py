@@ -72,27 +72,29 @@ class Client:
     ) -> Running:
         """Upload `topology` with its code and start it. Returns a handle as soon as Nimbus has accepted it.
 
-        With `replace`, it takes over from the running topology of the same name, if there is one. Its spouts resume
-        where the old ones stopped, if they define `position` and `seek`. The old topology runs until the new one is
-        accepted. Then its spouts pause until nothing is pending, for at most `wait_s` seconds (default: the message
-        timeout). Returns when the new topology has taken over, and raises NotReached if that takes 30 s longer.
+        With `replace`, it takes over from the running topology of the same name, if there is one, and inherits its
+        state. Its spouts resume where the old ones stopped, if they define `position` and `seek`. The old topology runs
+        until the new one is accepted. Returns when the new topology has taken over, and raises NotReached if that takes
+        30 s longer than `wait_s`. If any state has no matching component, the submit is rejected.
 
-        With `start_from`, the topology resumes from that savepoint. With `replace`, it inherits the old topology's
-        state in the same way. If any of that state has no matching component, the submit is rejected. `drop_state`
-        lists state to discard. `rename_state` maps old names to new ones. Both accept component names or
-        "COMPONENT.NAME". If the state of a spout is dropped, it reads from its start. "*" drops everything, as for
-        a new topology. If the new code cannot load a stored value, `replace` raises Refused and the old topology keeps
-        running. With `skip_unloadable`, such values are discarded instead.
+        - `wait_s`: How long the old spouts pause at most, until nothing is pending (default: the message timeout).
+        - `start_from`: A savepoint to resume from. Its state is matched in the same way.
+        - `drop_state`: The state to discard, as component names or "COMPONENT.NAME". A spout whose state is dropped
+          reads from its start. "*" drops everything, as for a new topology.
+        - `rename_state`: A mapping from old names to new ones, written in the same way.
+        - `skip_unloadable`: Discard the stored values that the new code cannot load. Otherwise, `replace` raises
+          Refused, and the old topology keeps running.
+        - `from_last_checkpoint`: Let `replace` resume from the last checkpoint if the old topology completes none
+          within `wait_s`, as when a call never returns. Later rows are processed again, so side effects and
+          at-least-once writes may be repeated. They are lost if their source cannot repeat them.
+        - `name`, `config`: Override the topology's own name and settings.
+        - `active`: If False, the spouts start paused.
+        - `sources`: Rows to use in place of the real spouts.
+        - `project`: The code directory to upload (default: the directory of the file that built the topology).
+        - `progress`: A function that is called with the bytes sent and their total.
+        - `submission`: What the command line stores for `submit --if-changed` and `--once`. Programs can omit it.
 
-        With `from_last_checkpoint`, `replace` resumes from the last checkpoint if the old topology completes none
-        within `wait_s`, as when a call never returns. Later rows are processed again, so side effects and at-least-once
-        writes may be repeated. They are lost if their source cannot repeat them.
-
-        `name` and `config` override the topology's own name and settings. With `active=False`, its spouts start paused.
-        `sources` supplies rows to use in place of the real spouts. `project` is the code directory to upload (default:
-        the directory of the file that built the topology). `progress(sent, total)` is called with byte counts.
-        `submission` is the record that the command line stores for `submit --if-changed` and `--once`; programs can
-        omit it. Raises InvalidTopology, InvalidConfig, TopologyExists or VersionMismatch.
+        Raises InvalidTopology, InvalidConfig, TopologyExists or VersionMismatch.
         """
         from rainband.topology.graph import checked_topology
 

@@ -33,7 +33,7 @@ class SourceBatch(NamedTuple):
 
 
 class Wakeup(NamedTuple):
-    """Specifies when an idle reader is read again, in addition to after a call to `SourceContext.wake`.
+    """Tells the spout when to read an idle reader again. It also does so whenever `SourceContext.wake` is called.
 
     `readable` is a file descriptor, such as a socket's `fileno()`, that becomes readable when records arrive. `at` is a
     time on the `SourceContext.now` clock.
