@@ -26,8 +26,10 @@ ROOT = Path(__file__).resolve().parents[2]
 GENERATED = {ROOT / "docs" / "reference" / f"{name}.md" for name in ("api", "commands", "settings")}
 GENERATED |= set((ROOT / "docs" / "reference" / "api").glob("*.md"))
 PAGES = [ROOT / "README.md", *sorted(set((ROOT / "docs").rglob("*.md")) - GENERATED)]
+BESIDE_THE_CODE = [ROOT / name for name in ("CHANGELOG.md", "DESIGN.md", "FORMATS.md", "deploy/README.md")]
 REFERENCE = [page for page in PAGES if page.is_relative_to(ROOT / "docs" / "reference")]
 REFERENCE_WORDS_MAX = 95_000  # without the generated pages
+MANUAL_WORDS_MAX = 133_000  # everything in docs/ but the generated pages
 BLOCK = re.compile(r"^```(\w*)[^\n]*\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 INLINE = re.compile(r"`(rainband [^`\n]+)`")
 LINK = re.compile(r"\]\((?!https?:)([^)#\s]*)#?([^)\s]*)\)")
@@ -148,7 +150,7 @@ def test_defaults_are_as_they_are_told(page: Path) -> None:
             assert told == "unset" if default is None else told.replace(",", "") in (f"{default:g}", str(default)), name
 
 
-@pages
+@pytest.mark.parametrize("page", [*PAGES, *BESIDE_THE_CODE], ids=lambda page: str(page.relative_to(ROOT)))
 def test_links_lead_somewhere(page: Path) -> None:
     for path, anchor in LINK.findall(BLOCK.sub("", page.read_text())):
         target = page.parent / path if path else page
@@ -160,6 +162,11 @@ def test_links_lead_somewhere(page: Path) -> None:
 
 def test_the_handwritten_reference_is_short() -> None:
     assert sum(len(page.read_text().split()) for page in REFERENCE) <= REFERENCE_WORDS_MAX
+
+
+def test_the_handwritten_manual_is_short() -> None:
+    manual = [page for page in PAGES if page.is_relative_to(ROOT / "docs")]
+    assert sum(len(page.read_text().split()) for page in manual) <= MANUAL_WORDS_MAX
 
 
 def test_the_index_names_every_page() -> None:
