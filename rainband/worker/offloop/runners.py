@@ -21,6 +21,7 @@ from weakref import WeakKeyDictionary
 
 from rainband.worker.offloop.call import CURRENT_CALL, CallResults, OffLoopCall, run_call
 from rainband.worker.offloop.loop_watchdog import LoopWatchdog
+from rainband.worker.offloop.tracing import with_callers_trace
 
 STACKS_MAX = 10
 CANCEL_S = 2.0
@@ -55,7 +56,7 @@ class ThreadCallRunner:
         self.name = name
         self.results = results
         self.calls: queue.SimpleQueue[OffLoopCall | None] = queue.SimpleQueue()
-        self.thread = threading.Thread(target=self._run, name=name, daemon=True)
+        self.thread = threading.Thread(target=with_callers_trace(self._run), name=name, daemon=True)
         self.thread.start()
 
     def stack(self, component: str) -> str:
@@ -135,7 +136,7 @@ class AsyncCallRunner:
         self.is_closed = False
         self.submitted: deque[OffLoopCall] = deque()
         self.is_woken = False
-        self.thread = threading.Thread(target=self._run, name="rainband-async", daemon=True)
+        self.thread = threading.Thread(target=with_callers_trace(self._run), name="rainband-async", daemon=True)
         self.thread.start()
 
     def _run(self) -> None:

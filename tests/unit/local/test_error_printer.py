@@ -60,3 +60,11 @@ def test_python_shows_each_traceback_once(tmp_path):
     done = run_python(tmp_path)
     assert (done.returncode, done.stderr.count("line 5, in parse")) == (1, 2)
     assert "-v" not in done.stdout
+
+
+@pytest.mark.slow
+def test_pdb_stops_in_plain_and_async_steps(tmp_path):
+    typed = "tbreak 8\ntbreak 5\ncontinue\np 'async', row\ncontinue\np 'plain', row\ncontinue\n"
+    printed = run_python(tmp_path, "-m", "pdb", typed=typed).stdout
+    assert "('async', {'n': 0})" in printed
+    assert "('plain', {'n': " in printed
