@@ -8,6 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from rainband.checkpoints.mapping import StateMapping
 
 CHANGES_ONLY = "changes only"
 PLACES = {
@@ -17,6 +21,9 @@ PLACES = {
     "committed": "from the offsets of its consumer group",
     CHANGES_ONLY: "from the next change, without the rows that already exist",
 }
+EXACT_RESTART = "deploy with --drop-state '*', and set owns_table on the sinks or empty their tables"
+SNAPSHOT_HARM = "rows that were deleted since it last ran may stay in a mirror, and totals may count rows twice"
+NEW_SNAPSHOT = f"the spout starts with a new snapshot, so {SNAPSHOT_HARM}. For exact results, {EXACT_RESTART}"
 
 
 def start_text(start: str | float | datetime) -> str:
@@ -50,5 +57,30 @@ def field_notices(spout: str, before: Sequence[str], now: Sequence[str]) -> Iter
     if added := [name for name in now if name not in before]:
         yield (
             f"the rows that the spout {spout} has already read lack the new field {', '.join(added)}, so a mirror has "
-            f"NULL there until they change. To read them again from a snapshot, deploy with --drop-state {spout}"
+            f"NULL there until they change. To read them again from a snapshot, {EXACT_RESTART}. With only "
+            f"--drop-state {spout}, {SNAPSHOT_HARM}"
         )
+
+
+def snapshot_notices(spout: str, mapping: StateMapping) -> Iterator[str]:
+    """The notice for a change capture spout that loses its position, while state or tables keep its earlier rows."""
+    new = mapping.new.components.get(spout)
+    if new is None or not new.captures_changes or new.start == CHANGES_ONLY or (spout, "") not in mapping.dropped:
+        return
+    if all((name, "") in mapping.dropped for name in mapping.old.components):  # the sinks then report old rows
+        return
+    olds = mapping.old.components.values()
+    with_state = {mapping.state(old.id, state)[0] for old in olds for state in old.states}
+    readers = [mapping.new.components[name] for name in sorted(mapping.new.downstream(spout))]
+    sinks = [sink for sink in readers if sink.sink_key is not None and (sink.table is None or sink.table.name)]
+    holders = {
+        "rows that were deleted since it last ran stay in {}": [sink.id for sink in sinks if sink.sink_key],
+        "its rows are written twice to {}": [sink.id for sink in sinks if not sink.sink_key],
+        "the state of {} may keep deleted rows or count rows twice": with_state & mapping.new.downstream(spout),
+    }
+    harms = [harm.format(", ".join(sorted(names))) for harm, names in holders.items() if names]
+    if harms and mapping.new.steps:  # the components of a query mean nothing to its author
+        harms = [SNAPSHOT_HARM]
+    if harms:
+        harm = ", and ".join(harms)
+        yield f"--drop-state {spout} takes a new snapshot, so {harm}. For exact results, {EXACT_RESTART}"

@@ -49,7 +49,7 @@ def report_source_changes(
 ) -> None:
     """Warn about the options of spouts that do not apply to what they have already read."""
     from rainband.checkpoints.mapping import StateMapping, savepoint_of_positions
-    from rainband.checkpoints.source_changes import field_notices, start_notices
+    from rainband.checkpoints.source_changes import field_notices, snapshot_notices, start_notices
 
     if before is None:
         return
@@ -58,6 +58,8 @@ def report_source_changes(
     except Refused:  # the options may name what an even earlier version had
         return
     for name, old in sorted(before.components.items()):
+        for notice in snapshot_notices(name, mapping):
+            caution(notice)
         spout = new.components.get(mapping.component(name))
         if spout is None or not old.seeks:
             continue

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from rainband.checkpoints.mapping import OPTIONAL, StateMapping, keeps_nothing, savepoint_of_positions
 from rainband.checkpoints.new_columns import QUERY
-from rainband.checkpoints.source_changes import describe_start
+from rainband.checkpoints.source_changes import describe_start, snapshot_notices
 from rainband.client.blobs import Control
 from rainband.client.deploys import rollback_target
 from rainband.client.running import Running
@@ -98,6 +98,7 @@ def rollback_outcomes(
 
 
 def outcome_of(new: ComponentPlan, mapping: StateMapping) -> Outcome:
+    """What a component of the new version takes over."""
     taken = []
     for name, old in sorted(mapping.old.components.items()):
         origin = f" of '{name}'" * (name != new.id)
@@ -106,7 +107,10 @@ def outcome_of(new: ComponentPlan, mapping: StateMapping) -> Outcome:
         elif mapping.component(name) == new.id and old.stateful and not (old.states or keeps_nothing(old)):
             taken.append(f"what waits{origin}")
         taken += [f"the state {name}.{state}" for state in old.states if mapping.state(name, state)[0] == new.id]
-    return Outcome(new.id, "continues", f"with {', '.join(taken)}") if taken else without_predecessor(new)
+    if taken:
+        return Outcome(new.id, "continues", f"with {', '.join(taken)}")
+    outcome = without_predecessor(new)
+    return replace(outcome, why="; ".join([outcome.why, *snapshot_notices(new.id, mapping)]))
 
 
 def without_predecessor(new: ComponentPlan) -> Outcome:

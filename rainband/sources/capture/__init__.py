@@ -1,5 +1,4 @@
 """What the sources for change data capture share.
 
-`changes` has what a log is parsed into, and `rows` makes rows of that. `source` has the base class of the sources that
-read a log of whole transactions.
+`changes` has what a log is parsed into, and `rows` makes rows of that. `source` has the base classes of the sources.
 """

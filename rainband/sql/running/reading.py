@@ -212,6 +212,7 @@ class TableSource(Source):
         self.inner: Source = table.spout.source_to_read()
         for name in ("ends", "follow_s", "blocking", "sequential", "replays", "delivery_guarantee", "_keeps_backlog"):
             setattr(self, name, getattr(self.inner, name))
+        self._captures_changes = self.inner._captures_changes
 
     def reads_from(self) -> Mapping[str, str | Sequence[str]]:
         said: Mapping[str, str | Sequence[str]] = self.spout.reads_from()

@@ -157,6 +157,7 @@ class TransactionSource(Source):
     """Reads the `tables` from one log. They are by the names of their streams."""
 
     blocking = True
+    _captures_changes = True
 
     def __init__(self, tables: Mapping[str, Table], functions: Sequence[Function]) -> None:
         self.tables = {stream: TableSource(table, functions) for stream, table in tables.items()}

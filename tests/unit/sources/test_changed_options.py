@@ -4,12 +4,15 @@ from datetime import UTC, datetime
 
 import pytest
 
-from kit.reading import keeping
+from kit.reading import Keep, keeping
 from rainband import UsageError
+from rainband.checkpoints.mapping import savepoint_of_positions
 from rainband.cli.deploy_checks import report_source_changes
 from rainband.cli.submit import report_guarantee
-from rainband.client.previews import without_predecessor
-from rainband.sources import KafkaSpout, KinesisSpout, PostgresChanges, RedisStreamSpout
+from rainband.client.previews import outcomes, without_predecessor
+from rainband.client.savepoints import Adjustments
+from rainband.sinks import SqlSink
+from rainband.sources import KafkaSpout, KinesisSpout, MongoChanges, MySqlChanges, PostgresChanges, RedisStreamSpout
 
 MARCH = datetime(2026, 3, 1, tzinfo=UTC)
 
@@ -40,7 +43,47 @@ def test_a_new_field_of_a_mirror_is_reported_unless_the_position_is_dropped():
     (warning,) = warnings(users("id"), users("id", "tariff"))
     assert "new field tariff" in warning
     assert "--drop-state rows" in warning
-    assert warnings(users("id", "tariff"), users("id")) == warnings(users("id"), users("id", "tariff"), ["rows"]) == []
+    assert "deploy with --drop-state '*'" in warning
+    assert warnings(users("id", "tariff"), users("id")) == warnings(users("id"), users("id", "tariff"), ["*"]) == []
+
+
+@pytest.mark.parametrize("kind", [PostgresChanges, MySqlChanges, MongoChanges])
+@pytest.mark.parametrize(
+    ("bolt", "harm"),
+    [
+        (Keep(), "the state of keep may keep deleted rows or count rows twice"),
+        (SqlSink("copy", secret="s", key=["id"], delete_if={"op": "delete"}), "deleted since it last ran stay in keep"),
+        (SqlSink("history", secret="s"), "its rows are written twice to keep"),
+    ],
+)
+def test_a_new_snapshot_names_its_harm_and_the_right_command(kind, bolt, harm):
+    topology = keeping(kind("users", secret="s", outputs=["id"]), bolt=bolt)
+    (warning,) = warnings(topology, topology, ["rows"])
+    assert harm in warning
+    assert "deploy with --drop-state '*'" in warning
+    savepoint = savepoint_of_positions(topology.plan, {})
+    assert any(warning in outcome.why for outcome in outcomes(savepoint, topology.plan, Adjustments(("rows",), {})))
+    assert warnings(topology, topology, ["*"]) == warnings(topology, topology) == []
+
+
+def test_a_new_snapshot_is_harmless_if_nothing_keeps_the_earlier_rows():
+    assert warnings(users("id"), users("id"), ["rows", "keep"]) == []
+    assert warnings(users("id", snapshot=False), users("id", snapshot=False), ["rows"]) == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("setting", ["", "SET consistency = 'transaction';"])
+def test_a_new_snapshot_under_a_query_is_reported(setting):
+    from rainband.sql import Query
+
+    topology = Query(f"""{setting}
+        CREATE TABLE users (id INT PRIMARY KEY) WITH (connector = 'postgres-changes', secret = 's');
+        CREATE TABLE copy (id INT PRIMARY KEY) WITH (connector = 'sql', url = 'postgresql://127.0.0.1:9/shop');
+        INSERT INTO copy SELECT * FROM users""").topology()
+    spouts = [component.id for component in topology.plan.components.values() if component.kind == "spout"]
+    (warning,) = warnings(topology, topology, spouts)
+    assert "may stay in a mirror" in warning
+    assert warnings(topology, topology) == []
 
 
 @pytest.mark.parametrize(
