@@ -31,6 +31,7 @@ TABLE = """
 COLUMNS = """
     SELECT attname, atttypid FROM pg_attribute
     WHERE attrelid = %s AND attnum > 0 AND NOT attisdropped AND (attgenerated <> '') = %s ORDER BY attnum"""
+COLUMN_NUMBERS = COLUMNS.replace("atttypid", "attnum")
 CHILD_TABLES = """
     SELECT oid, oid::regclass::text FROM pg_inherits JOIN pg_class ON oid = inhrelid
     WHERE inhparent = %s AND NOT relispartition"""
@@ -152,6 +153,9 @@ class Catalog:
 
     def types(self, oid: int, *, generated: bool = False) -> dict[str, int]:
         return dict(self.rows(COLUMNS, oid, generated))
+
+    def column_numbers(self, oid: int) -> dict[str, int]:
+        return dict(self.rows(COLUMN_NUMBERS, oid, False))
 
     def key(self, oid: int) -> dict[str, str]:
         return dict(self.rows(KEY, oid))

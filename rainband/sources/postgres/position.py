@@ -19,7 +19,11 @@ class KnownTable(NamedTuple):
 
 
 class Position(NamedTuple):
-    """`place` is an LSN and the number of a change. Releases before 0.2 stored nothing behind `host`."""
+    """`place` is an LSN and the number of a change. Releases before 0.2 stored nothing behind `host`.
+
+    `columns` has the numbers of each table's columns, by its oid. They are stored like a table with the oid 0, which
+    the workers of 0.7.0 ignore in a rolling upgrade.
+    """
 
     place: tuple[int, int]
     tables: list[KnownTable]
@@ -27,9 +31,11 @@ class Position(NamedTuple):
     timeline: Timeline | None = None
     publication: str = ""
     mark: Mark | None = None
+    columns: tuple[tuple[int, tuple[tuple[str, int], ...]], ...] = ()
 
     def stored(self) -> tuple[Any, ...]:
-        copied, rest = tuple([table[:3] for table in self.tables]), tuple([table[3:] for table in self.tables])
+        tables = [*self.tables, KnownTable("", 0, self.columns)]
+        copied, rest = tuple([table[:3] for table in tables]), tuple([table[3:] for table in tables])
         timeline, mark = tuple(self.timeline or ()), tuple(self.mark or ())
         return (*self.place, copied, self.host, timeline, self.publication, mark, rest)
 
@@ -40,4 +46,5 @@ def position_of(stored: tuple[Any, ...]) -> Position:
         return Position((lsn, number), [KnownTable(*table) for table in copied], host)
     timeline, publication, mark, rest = more
     tables = [KnownTable(*table, *facts) for table, facts in zip(copied, rest, strict=True)]
-    return Position((lsn, number), tables, host, Timeline(*timeline), publication, Mark(*mark))
+    columns = tables.pop().last if tables[-1].oid == 0 else ()
+    return Position((lsn, number), tables, host, Timeline(*timeline), publication, Mark(*mark), columns)

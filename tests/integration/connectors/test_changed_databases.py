@@ -155,18 +155,104 @@ def test_the_snapshot_has_only_the_rows_that_the_publication_sends(db):
         assert changes.take(1) == [(5, "snapshot")]
 
 
-def test_a_renamed_column_whose_field_has_a_default_is_reported(db):
-    @dataclass
-    class Note:
-        id: int
-        note: str = ""
+@dataclass
+class Note:
+    id: int
+    note: str = ""
 
-    with reading(PostgresChanges("t", url=db.url, of=Note, snapshot=False)) as changes:
-        run(db, "ALTER TABLE t RENAME COLUMN note TO text")
+
+@dataclass
+class RenamedNote:
+    id: int
+    text: str = ""
+
+
+def notes_of(db, of=Note, snapshot=False):
+    return PostgresChanges("t", url=db.url, of=of, snapshot=snapshot)
+
+
+def first_position(spout):
+    with reading(spout) as changes:
+        return changes.reader.position
+
+
+def check_waiting(changes):
+    until(lambda: changes.read() or changes.reader.parser.changes)
+    assert changes.read() == []
+    assert "no column 'note', because it was renamed to 'text'" in changes.reader.outage_reason
+
+
+@pytest.mark.parametrize("make", [changes_of, notes_of])
+def test_a_rename_waits_until_it_is_undone(db, make):
+    run(db, "ALTER TABLE t DROP note", "ALTER TABLE t ADD note text DEFAULT 'filled', ADD other text")
+    with reading(make(db)) as changes:
+        position = changes.reader.position
+        run(db, "INSERT INTO t VALUES (1, 'a')", "ALTER TABLE t RENAME note TO text", "INSERT INTO t VALUES (2, 'b')")
+        assert changes.take(1) == [(1, "a", "insert")]
+        check_tables(changes)
+        check_waiting(changes)
+        run(
+            db,
+            "ALTER TABLE t RENAME text TO body",
+            "INSERT INTO t VALUES (3, 'c')",
+            "ALTER TABLE t RENAME body TO note",
+        )
+        check_tables(changes)
+        assert changes.take(2) == [(2, "b", "insert"), (3, "c", "insert")]
+        assert (changes.reader.outage_reason, changes.count("gaps")) == ("", 0)
+    with reading(make(db), position) as changes:  # as if it had been stopped all along
+        assert [row[1] for row in changes.take(3)] == ["a", "b", "c"]
+        assert not changes.errors
+
+
+def test_a_rename_while_the_spout_is_stopped_never_gives_a_default(db):
+    position = first_position(notes_of(db))
+    run(db, "INSERT INTO t VALUES (1, 'a')", "ALTER TABLE t RENAME note TO text", "INSERT INTO t VALUES (2, 'b')")
+    with reading(notes_of(db), position) as changes:
+        assert changes.take(1) == [(1, "a", "insert")]
+        check_waiting(changes)
+    with reading(notes_of(db), changes.reader.position) as changes:
+        check_waiting(changes)
+    with reading(notes_of(db, of=RenamedNote), position) as changes:
+        assert changes.take(2) == [(1, "a", "insert"), (2, "b", "insert")]
+        assert not changes.errors
+
+
+def test_a_snapshot_does_not_resume_after_a_rename(db):
+    run(db, "INSERT INTO t VALUES (1, 'a')")
+    position = first_position(spout := notes_of(db, snapshot=True))
+    run(db, "ALTER TABLE t RENAME note TO text")
+    with pytest.raises(UsageError, match="renamed to 'text'"), reading(spout, position):
+        pass
+
+
+def test_a_dropped_column_gives_the_default_and_a_notice(db):
+    with reading(notes_of(db)) as changes:
+        run(db, "ALTER TABLE t DROP note, ADD text text", "INSERT INTO t VALUES (1, 'a')")
+        assert changes.take(1) == [(1, "", "insert")]
         for _ in range(2):
-            changes.reader.check_at = 0
-            changes.reader.lag()
+            check_tables(changes)
     assert ["column note of t was renamed or dropped" in str(error) for error in changes.errors] == [True]
+
+
+def test_a_column_that_came_and_went_is_not_taken_for_a_later_one(db):
+    position = first_position(notes_of(db))
+    run(db, "ALTER TABLE t ADD x text", "INSERT INTO t VALUES (1, 'a', 'x')", "ALTER TABLE t DROP x, ADD text text")
+    with reading(notes_of(db, of=RenamedNote), position) as changes:
+        assert changes.take(1) == [(1, "", "insert")]
+
+
+@pytest.mark.parametrize("first_step", ["RENAME note TO former", "DROP note"])
+def test_a_column_that_takes_the_name_of_another_is_a_gap(db, first_step):
+    run(db, "ALTER TABLE t ADD fresh text")
+    with reading(changes_of(db)) as changes:
+        position = changes.reader.position
+        for step in first_step, "RENAME fresh TO note", "ADD unread int":
+            run(db, f"ALTER TABLE t {step}")
+            check_tables(changes)
+        assert (changes.reader.outage_reason, changes.count("gaps")) == ("", 1)
+    with reading(changes_of(db), position) as changes:
+        assert ["another column has taken the name note" in str(error) for error in changes.errors] == [True]
 
 
 def test_changes_that_are_not_in_the_log_are_noticed(db):
