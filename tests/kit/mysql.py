@@ -20,7 +20,7 @@ from kit.logins import SECRET, Login, SpoutProbe, check_login
 from kit.notes import Note, notes
 from rainband import LocalCluster, TopologyBuilder, UsageError
 from rainband.sources import MySqlChanges
-from rainband.sources.mysql import reader, snapshot, stream
+from rainband.sources.mysql import binlog, reader, snapshot, stream
 from rainband.testing import check_source
 
 LONG = bool(os.environ.get("RAINBAND_LONG"))
@@ -34,6 +34,38 @@ START_OVER = "Start over with --replace --drop-state rows"
 class Priced:
     id: int
     cents: int = 0
+
+
+@dataclass
+class Draft:
+    id: int
+    text: str | None = None
+
+
+@dataclass
+class RenamedDraft:
+    id: int
+    body: str | None = None
+
+
+WITH_AND_WITHOUT_DEFAULT = pytest.mark.parametrize(
+    "options", [{}, {"outputs": (), "of": Draft}], ids=["plain", "default"]
+)
+
+
+def rename(old, new):
+    return f"ALTER TABLE notes RENAME COLUMN {old} TO {new}"
+
+
+def read_until_waiting(source):
+    rows = []
+    until(lambda: rows.extend(source.read()) or (source.reader.log.parser.items and source.reader.outage_reason))
+    return rows + [row for _ in range(10) for row in source.read()]
+
+
+def check_tables(source):
+    source.reader.check_at = 0
+    source.reader.lag()
 
 
 def spout_of(server, table="notes", **options):
@@ -310,6 +342,36 @@ class MySqlChangesContract:
         assert [(n, 1, "update") for n, _, _ in first] == rest[:3]
         assert sorted([row[:2] for row in rest]) == [(n, 1) for n in range(12)]
 
+    @pytest.mark.parametrize("key", ["a, b DESC", "a DESC, b", "a DESC, b DESC"])
+    def test_a_descending_key_is_read_along_its_index(self, server, monkeypatch, key):
+        def count_reads():
+            counters = dict(server.run("SHOW GLOBAL STATUS LIKE 'Handler_read_%'"))
+            return sum([int(counters[f"Handler_read_{name}"]) for name in ("next", "prev", "rnd_next")])
+
+        monkeypatch.setattr(reader, "CHUNK_ROWS", 150)
+        keys = [(a, b) for a in range(10) for b in range(400)]
+        server.run(f"CREATE TABLE posts (a INT, b INT, v INT DEFAULT 0, PRIMARY KEY ({key}))")
+        server.run(f"INSERT INTO posts (a, b) VALUES {', '.join(map(repr, keys))}", "ANALYZE TABLE posts")
+        with reading(spout_of(server, "posts", outputs=["a", "b", "v"])) as source:
+            first = source.take(450)
+            server.run("UPDATE posts SET v = 1 WHERE a < 2")
+            before = count_reads()
+            rest = catch_up(source)
+            assert count_reads() - before < 3 * len(keys)
+        assert sorted([row[:2] for row in first + rest if row[3] == "snapshot"]) == keys
+        assert {row[:2] for row in rest if row[3] == "update"} == {row[:2] for row in first}
+        assert {row[:2]: row[2] for row in first + rest} == {(a, b): int(a < 2) for a, b in keys}
+
+    def test_a_snapshot_that_began_in_ascending_order_continues_so(self, server, monkeypatch):
+        monkeypatch.setattr(reader, "CHUNK_ROWS", 2)
+        server.run("ALTER TABLE notes DROP PRIMARY KEY, ADD PRIMARY KEY (text, id)")
+        insert(server, [(number, "a") for number in range(6)])
+        with reading(spout_of(server)) as source:
+            source.take(2)
+            position = source.reader.position
+        server.run("ALTER TABLE notes DROP PRIMARY KEY, ADD PRIMARY KEY (text, id DESC)")
+        assert [row[0] for row in rows_since(spout_of(server), position)] == [2, 3, 4, 5]
+
     def test_a_chunk_of_large_rows_is_cut_short(self, server, monkeypatch):
         monkeypatch.setattr(snapshot, "CHUNK_BYTES", 50)
         insert(server, rows := notes(0, 30))
@@ -426,11 +488,72 @@ class MySqlChangesContract:
             catch_up(source)
             assert not source.errors
 
-    def test_a_renamed_column_whose_field_has_a_default_is_a_gap(self, server):
-        with self.following(server, "ALTER TABLE notes ADD cents INT", outputs=(), of=Priced) as source:
-            server.run("ALTER TABLE notes RENAME COLUMN cents TO price")
-            catch_up(source)
-            assert "has renamed or dropped the column cents" in reported(source)
+    @WITH_AND_WITHOUT_DEFAULT
+    def test_a_rename_waits_until_it_is_undone(self, server, options):
+        with self.following(server, **options) as source:
+            server.run("INSERT INTO notes VALUES (2, 'b')", rename("TEXT", "body"), "INSERT INTO notes VALUES (3, 'c')")
+            assert source.take(1) + read_until_waiting(source) == [(2, "b", "insert")]
+            assert "was renamed to 'body'. Rename it back" in source.reader.outage_reason
+            position = source.reader.position
+            with pytest.raises(UsageError, match="was renamed to 'body'"):
+                rows_since(spout_of(server, **options), position)
+            server.run(rename("body", "words"), "INSERT INTO notes VALUES (4, 'd')", rename("words", "text"))
+            check_tables(source)
+            assert catch_up(source) == [(3, "c", "insert"), (4, "d", "insert")]
+            assert (source.reader.outage_reason, source.errors) == ("", [])
+        assert rows_since(spout_of(server, **options), position) == [(3, "c", "insert"), (4, "d", "insert")]
+
+    def test_a_rename_while_the_spout_is_stopped_never_gives_a_default(self, server):
+        position = position_now(spout := spout_of(server, outputs=(), of=Draft))
+        server.run("INSERT INTO notes VALUES (2, 'b')", rename("text", "body"), "INSERT INTO notes VALUES (3, 'c')")
+        with reading(spout, position) as source:
+            assert source.take(1) + read_until_waiting(source) == [(2, "b", "insert")]
+        deployed = spout_of(server, outputs=(), of=RenamedDraft)
+        assert rows_since(deployed, position) == [(2, "b", "insert"), (3, "c", "insert")]
+
+    def test_a_rename_during_the_snapshot_waits(self, server, monkeypatch):
+        monkeypatch.setattr(reader, "CHUNK_ROWS", 2)
+        insert(server, rows := notes(0, 6))
+        with reading(spout := spout_of(server, outputs=(), of=Draft)) as source:
+            first = source.take(2)
+            position = source.reader.position
+        server.run(rename("text", "body"))
+        with reading(spout, position) as source:
+            until(lambda: first.extend(source.read()) or source.reader.outage_reason)
+            server.run(rename("body", "text"))
+            assert first + catch_up(source) == [(*row, "snapshot") for row in rows]
+
+    @pytest.mark.parametrize(
+        "statements", [["DROP text, ADD body TEXT"], ["RENAME COLUMN text TO words", "DROP words, ADD body TEXT"]]
+    )
+    def test_a_dropped_column_gives_the_default_and_a_gap(self, server, statements):
+        position = position_now(spout := spout_of(server, outputs=(), of=Draft))
+        insert(server, [(2, "b")])
+        server.run(*[f"ALTER TABLE notes {statement}" for statement in statements], "INSERT INTO notes VALUES (3, 'c')")
+        with reading(spout, position) as source:
+            assert catch_up(source) == [(2, "b", "insert"), (3, None, "insert")]
+            assert "has dropped the column text" in reported(source)
+        deployed = spout_of(server, outputs=(), of=RenamedDraft)
+        assert rows_since(deployed, position) == [(2, None, "insert"), (3, "c", "insert")]
+
+    @pytest.mark.parametrize("options", [{}, {"outputs": ()}], ids=["fields", "dict"])
+    @pytest.mark.parametrize(
+        "statements",
+        [
+            ["RENAME COLUMN text TO former, RENAME COLUMN fresh TO text"],
+            ["CHANGE fresh text VARCHAR(20), CHANGE text fresh VARCHAR(20)"],
+            ["RENAME COLUMN text TO former", "RENAME COLUMN fresh TO text"],
+            ["DROP text", "RENAME COLUMN fresh TO text"],
+        ],
+    )
+    def test_a_column_that_takes_the_name_of_another_is_a_gap(self, server, statements, options):
+        with self.following(server, "ALTER TABLE notes ADD fresh VARCHAR(20)", **options) as source:
+            for statement in statements:
+                server.run(f"ALTER TABLE notes {statement}")
+                catch_up(source)
+            assert re.search("has replaced the column (fresh, )?text", reported(source))
+            assert source.count("gaps")
+            assert not source.reader.outage_reason
 
     def test_a_renamed_column_is_an_outage_and_loses_nothing(self, server):
         with self.following(server) as source:
@@ -506,7 +629,27 @@ class MySqlChangesContract:
             server.run(*steps, "ROLLBACK TO s", "COMMIT")
             assert catch_up(source) == [(1, "new", "update")]
             server.run("UPDATE notes SET text = 'old'", *steps, lasting, "ROLLBACK TO s", "COMMIT")
-            assert catch_up(source)[-1] in [(1, "new", "update"), (1, "new", "snapshot")]
+            assert catch_up(source) == [(1, "old", "update"), (1, "new", "update")]
+            server.run("BEGIN", "SAVEPOINT `a b`", lasting, "DELETE FROM notes", "ROLLBACK TO `A B`", "COMMIT")
+            server.run("BEGIN", "CREATE TEMPORARY TABLE t (n INT)", "INSERT INTO notes VALUES (2, 'b')", "ROLLBACK")
+            assert (catch_up(source), source.errors) == ([], [])
+
+    def test_a_large_rollback_leaves_the_right_rows(self, server):
+        steps = ["CREATE TEMPORARY TABLE t (n INT)", "INSERT INTO notes VALUES (2, REPEAT('x', 1100000))"]
+        with self.following(server, "ALTER TABLE notes MODIFY text LONGTEXT") as source:
+            server.run("BEGIN", *steps, "ROLLBACK")
+            assert catch_up(source)[-2:] == ([] if isinstance(server, MySql) else [TRUNCATE, (1, "old", "snapshot")])
+
+    def test_large_rows_are_parsed_a_few_at_a_time(self, server, monkeypatch):
+        monkeypatch.setattr(binlog, "ITEM_BYTES_MAX", 1 << 20)
+        with self.following(server, "ALTER TABLE notes ADD scan LONGBLOB") as source:
+            server.run(
+                "INSERT INTO notes VALUES " + ", ".join([f"({n}, '', REPEAT('x', 200000))" for n in range(2, 42)])
+            )
+            for _ in range(40):
+                source.reader.log.receive(1000)
+            assert len(source.reader.log.parser.items) <= 6
+            assert [row[0] for row in catch_up(source)] == list(range(2, 42))
 
     def test_a_statement_in_another_character_set(self, server):
         server.run("RENAME TABLE notes TO `café`")
@@ -589,6 +732,17 @@ class MySqlChangesContract:
             is_logged = catch_up(source) == [(1, "old", "delete")]
             assert ("the foreign key `owner`" in degraded(source)) is not is_logged
 
+    def test_a_cascade_of_updates_gives_one_notice(self, server):
+        key = "ALTER TABLE notes ADD FOREIGN KEY (id) REFERENCES parent (id) ON DELETE RESTRICT ON UPDATE CASCADE"
+        with self.following(server, "CREATE TABLE parent (id INT PRIMARY KEY) SELECT 1 AS id", key) as source:
+            server.run("ALTER TABLE notes ADD INDEX (text)")
+            catch_up(source)
+            check_tables(source)
+            assert reported(source).count("ON UPDATE CASCADE") == (0 if source.reader.server.logs_cascades else 1)
+            assert not degraded(source)
+        with reading(spout_of(server), source.reader.position) as source:
+            assert not source.errors
+
     # The server
 
     def test_a_purged_log_is_reported_only_if_changes_are_missing(self, server):
@@ -658,12 +812,17 @@ class MySqlChangesContract:
                 server.run("SET timestamp = 1700000100", "INSERT INTO notes VALUES (2, 'b'), (3, 'c')")
                 assert source.take(1) == [(2, "b", "insert")]
                 position = source.reader.position
+            with pytest.raises(UsageError, match=f"lacks transactions.*{START_OVER}"):
+                rows_since(spout_of(replica), position)
             login = f"MASTER_HOST = '127.0.0.1', MASTER_PORT = {server.port}, MASTER_USER = 'admin'"
             if is_mysql:
                 options = f"{login}, MASTER_AUTO_POSITION = 1".replace("MASTER", "SOURCE")
-                replica.run(f"CHANGE REPLICATION SOURCE TO {options}", "START REPLICA")
+                replica.run(f"CHANGE REPLICATION SOURCE TO {options}")
             else:
-                replica.run(f"CHANGE MASTER TO {login}, MASTER_USE_GTID = slave_pos", "START REPLICA")
+                replica.run(f"CHANGE MASTER TO {login}, MASTER_USE_GTID = slave_pos")
+            with pytest.raises(ConnectionError, match="continues once it has caught up"):
+                rows_since(spout_of(replica), position)
+            replica.run("START REPLICA")
             until(
                 lambda: replica.run("SHOW TABLES") and len(replica.run("SELECT * FROM notes")) == 3,
                 explain=lambda: (replica.directory / "log").read_text()[-1500:],

@@ -16,7 +16,7 @@ from typing import NamedTuple
 from uuid import UUID
 
 from rainband.extras import missing_extra
-from rainband.sources.capture.changes import DELETE, INSERT, UPDATE, Change, Transaction
+from rainband.sources.capture.changes import DELETE, INSERT, UPDATE, Change, Relation, Transaction
 from rainband.sources.mysql.statements import Effect, Kind, TableName, effects_of
 from rainband.sources.mysql.table_maps import Cursor, Layout, read_layout, read_table_name
 from rainband.sources.mysql.values import text_loader
@@ -37,6 +37,9 @@ IGNORABLE_FLAG = 0x80
 STRICT_MODES = 3 << 21
 EVENTS_PER_CALL = 10_000
 CACHED_LAYOUTS_MAX = 10_000
+HELD_BYTES_MAX = 1 << 20  # of a transaction's rows, which wait for its commit
+ITEM_BYTES_MAX = 16 << 20
+UNPACKED_BYTES_PER_READ = 1 << 20
 DAMAGE = (ValueError, LookupError, struct.error, zlib.error, EOFError)
 
 Place = tuple[int, int]
@@ -72,13 +75,20 @@ class WantedTables:
         """The spout's name for a table, if it is wanted, or for all wanted tables of `(database, "")`."""
         return []
 
-    def layout(self, name: str, parse: Callable[[Mapping[str, str]], Layout]) -> Layout:
-        """Called when the log describes a table in a new way. `parse` takes the types of its columns in the catalog."""
+    def layout(self, name: str, parse: Callable[[Mapping[str, str]], Layout]) -> Layout | None:
+        """Called when the log describes a table in a new way. `parse` takes the types of its columns in the catalog.
+
+        Returning None skips the table's rows.
+        """
         return parse({})
 
 
 class Parser:
-    """Collects the contents of events in `items`. `charsets` has the character set of each collation id."""
+    """Collects the contents of events in `items`. `charsets` has the character set of each collation id.
+
+    Rows that were rolled back stay in the log if their transaction has also used MyISAM or a temporary table. So the
+    changes of a transaction are held until it commits, unless they exceed HELD_BYTES_MAX.
+    """
 
     def __init__(self, wanted: WantedTables, charsets: Mapping[int, str]) -> None:
         self.wanted = wanted
@@ -93,19 +103,25 @@ class Parser:
         self._awaits_commit = False  # otherwise the transaction is a single statement
         self._is_xa = False
         self._xa: tuple[str, str] | None = None
-        self._changed: set[str] = set()
+        self._held: list[Change] = []
+        self._savepoints: dict[str, int] = {}  # the number of held changes at each
+        self._transaction_bytes = 0
+        self._item_bytes = 0  # that were parsed since `items` was last empty
+        self._released_tables: set[str] = set()  # whose changes have become items before their commit
         self._layouts: dict[bytes, Layout | None] = {}  # by table id, in this transaction
         self._cached_layouts: dict[bytes, Layout | None] = {}  # by the event, which each transaction repeats
         self._unpacked: Iterator[bytes] | None = None
 
     def parse(self, receive: Callable[[], bytes | None], items_max: int) -> bool:
-        """Parse events until there are more than `items_max` items. Raises UnreadableLog.
+        """Parse events until there are more than `items_max` items, or they exceed ITEM_BYTES_MAX.
 
-        Returns whether it has stopped because `receive` had no more.
+        Returns whether it has stopped because `receive` had no more. Raises UnreadableLog.
         """
+        if not self.items:
+            self._item_bytes = 0
         try:
             for _ in range(EVENTS_PER_CALL):
-                if len(self.items) > items_max:
+                if len(self.items) > items_max or self._item_bytes > ITEM_BYTES_MAX:
                     break
                 if self._unpacked is None:
                     if (event := receive()) is None:
@@ -186,11 +202,32 @@ class Parser:
         transaction.start_time = transaction.start_time or time
 
     def _commit(self) -> None:
+        self.items += self._held
         self.items.append(Commit(self._current(), (self.file, self.offset), self._xa))
         self.transaction = self._xa = None
         self._awaits_commit = self._is_xa = False
         self._layouts.clear()
-        self._changed.clear()
+        self._held.clear()
+        self._savepoints.clear()
+        self._transaction_bytes = 0
+        self._released_tables.clear()
+
+    def _release_held(self) -> None:
+        self._released_tables.update([change.relation.name for change in self._held])
+        self.items += self._held
+        self._held.clear()
+        self._savepoints.clear()
+
+    def _roll_back(self, savepoint: str | None) -> None:
+        """Discard the held changes. A table that has released some needs a new snapshot."""
+        if savepoint is None:
+            self._held.clear()
+        elif savepoint in self._savepoints:
+            del self._held[self._savepoints[savepoint] :]
+        else:
+            self._release_held()
+        undone = Effect(("", ""), Kind.REWRITTEN)
+        self.items += [Statement(self._current(), name, undone) for name in sorted(self._released_tables)]
 
     def _parse_query(self, body: bytes, time: int, *, is_compressed: bool) -> None:
         database_at = 13 + int.from_bytes(body[11:13], "little")
@@ -205,10 +242,11 @@ class Parser:
         if text.startswith(b"XA "):
             _, verb, xid = text.decode().split(maxsplit=2)
             self._xa = ("PREPARE" if verb == "END" else verb, xid)
+        elif text.startswith(b"SAVEPOINT "):
+            self._note_start(time)
+            self._savepoints[_savepoint_name(text.removeprefix(b"SAVEPOINT "))] = len(self._held)
         elif text.startswith(b"ROLLBACK"):
-            # Rows that were rolled back stay in the log if their transaction has also used MyISAM or a temporary table.
-            undone = Effect(("", ""), Kind.REWRITTEN)
-            self.items += [Statement(transaction, name, undone) for name in sorted(self._changed)]
+            self._roll_back(None if text == b"ROLLBACK" else _savepoint_name(text.removeprefix(b"ROLLBACK TO ")))
         elif text != b"COMMIT":
             self._note_start(time)
             database = body[database_at : database_at + body[8]].decode()
@@ -268,18 +306,32 @@ class Parser:
         rows = _split_rows(data, sizes, null_bytes)
         if len(relation.columns) < len(sizes):
             rows = [cells[: len(relation.columns)] for cells in rows]
-        transaction = self._current()
-        self._changed.add(relation.name)
-        if op != UPDATE:
-            self.items += [Change(op, relation, cells, transaction) for cells in rows]
-            return
-        for old, new in list(zip(rows[::2], rows[1::2], strict=True)):
-            if all(old[place] == new[place] for place in relation.identity):
-                change = Change(UPDATE, relation, new, transaction)
-                change.before = old
-                self.items.append(change)
-            else:  # the two keys may belong to different tasks
-                self.items += [Change(DELETE, relation, old, transaction), Change(INSERT, relation, new, transaction)]
+        self._held += _make_changes(op, relation, rows, self._current())
+        self._transaction_bytes += len(data)
+        self._item_bytes += len(data)
+        if self._transaction_bytes > HELD_BYTES_MAX:
+            self._release_held()
+
+
+def _make_changes(
+    op: str, relation: Relation, rows: list[list[bytes | None]], transaction: Transaction
+) -> list[Change]:
+    if op != UPDATE:
+        return [Change(op, relation, cells, transaction) for cells in rows]
+    changes = []
+    for old, new in zip(rows[::2], rows[1::2], strict=True):
+        if all(old[place] == new[place] for place in relation.identity):
+            change = Change(UPDATE, relation, new, transaction)
+            change.before = old
+            changes.append(change)
+        else:  # the two keys may belong to different tasks
+            changes += [Change(DELETE, relation, old, transaction), Change(INSERT, relation, new, transaction)]
+    return changes
+
+
+def _savepoint_name(text: bytes) -> str:
+    """Return a name without its quotes, which depend on the session. Names are case-insensitive."""
+    return text.decode(errors="replace").strip('`"').lower()
 
 
 def _split_rows(data: bytes, sizes: list[int], null_bytes: int) -> list[list[bytes | None]]:
@@ -339,6 +391,11 @@ def _unpack(payload: Cursor) -> Iterator[bytes]:
         with zstd.ZstdFile(BytesIO(payload.data[payload.at :])) as events:
             while header := events.read(HEADER.size):
                 size = HEADER.unpack(header)[3]
-                yield Cursor(header + events.read(max(0, size - HEADER.size))).take(size)
+                if size > fields[3]:
+                    raise ValueError("an event is larger than its compressed transaction")
+                event = bytearray(header)  # it grows with the data, because both sizes may be damaged
+                while len(event) < size and (piece := events.read(min(size - len(event), UNPACKED_BYTES_PER_READ))):
+                    event += piece
+                yield Cursor(bytes(event)).take(size)
     except zstd.ZstdError as error:
         raise ValueError(f"it cannot be decompressed: {error}") from None

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import NamedTuple
 
 from rainband import UsageError
 from rainband.connections.mysql import Connection, quoted
-from rainband.sources.capture.changes import Change
+from rainband.sources.capture.changes import Change, Relation
 from rainband.sources.capture.source import CaptureSource
 from rainband.sources.mysql.binlog import WantedTables
+from rainband.sources.mysql.renames import Moves
 from rainband.sources.mysql.statements import TableName
 from rainband.sources.mysql.table_maps import Layout
 from rainband.sources.mysql.values import INTEGER_TYPES
@@ -18,7 +19,8 @@ from rainband.sources.mysql.values import INTEGER_TYPES
 NO_SUCH_DATABASE, NO_SUCH_TABLE = 1049, 1146
 KEY_TYPES = {*INTEGER_TYPES, "decimal", "year", "char", "varchar", "binary", "varbinary", "uuid"}
 KEY_TYPES |= {"date", "datetime", "timestamp"}
-CASCADE = re.compile(r"^  CONSTRAINT (.+?) FOREIGN KEY .* ON (?:DELETE|UPDATE) (?:CASCADE|SET NULL)", re.MULTILINE)
+DELETE_CASCADE = re.compile(r"^  CONSTRAINT (.+?) FOREIGN KEY .* ON DELETE (?:CASCADE|SET NULL)", re.MULTILINE)
+UPDATE_CASCADE = re.compile(r"^  CONSTRAINT .+? FOREIGN KEY .* ON UPDATE (?:CASCADE|SET NULL)", re.MULTILINE)
 TEXT_TYPES = ("text", "mediumtext", "longtext")
 BLOB_TYPES = ("tinyblob", "blob", "mediumblob", "longblob")
 GROWING_TYPES = (("char", "varchar", *TEXT_TYPES), ("tinytext", *TEXT_TYPES), BLOB_TYPES)
@@ -72,18 +74,25 @@ class ColumnType(NamedTuple):
 
 
 class Table(NamedTuple):
-    """`path` is its quoted name, and `cascades` has the foreign keys that change its rows."""
+    """A table as the catalog describes it. `path` is its quoted name.
+
+    `cascades` has the foreign keys that change its rows when a parent row is deleted. `descending` has the columns of
+    its key that the snapshot reads in descending order.
+    """
 
     name: str
     path: str
     columns: dict[str, ColumnType]
     key: list[str]
     cascades: list[str]
+    has_update_cascade: bool
+    descending: tuple[str, ...]
 
     @property
     def key_order(self) -> str:
         """All that decides the order of its keys."""
-        return ", ".join([f"{name} {self.columns[name].kind} {self.columns[name].collation}" for name in self.key])
+        parts = {name: f"{name} {self.columns[name].kind} {self.columns[name].collation}" for name in self.key}
+        return ", ".join([f"{part} DESC" if name in self.descending else part for name, part in parts.items()])
 
 
 def describe(connection: Connection, name: str) -> Table | None:
@@ -117,19 +126,40 @@ def describe(connection: Connection, name: str) -> Table | None:
             what = f"a prefix of {column}" if prefix_length else f"the {columns[column].kind.upper()} column {column}"
             fix = "Use a key of whole columns with integers, decimals, strings, dates or UUIDs"
             raise UsageError(f"the primary key of {name} has {what}, by which its rows cannot be copied in order", fix)
-    return Table(name, path, columns, [row[4] for row in key_parts], CASCADE.findall(definition))
+    return Table(
+        name=name,
+        path=path,
+        columns=columns,
+        key=[row[4] for row in key_parts],
+        cascades=DELETE_CASCADE.findall(definition),
+        has_update_cascade=bool(UPDATE_CASCADE.search(definition)),
+        # An index that starts with a descending column is read backward.
+        descending=tuple([row[4] for row in key_parts if row[5] != key_parts[0][5]]),
+    )
 
 
 class Catalog(WantedTables):
     """The tables of a source. One that was dropped is None in `tables`.
 
-    `misfits` has the reason for each table that the fields of the source do not fit now.
+    `misfits` has the reason for each table that the fields of the source do not fit now. `moves` has the `Moves` of
+    each table at the reader's place in the log. The tables in `ascending` are copied in ascending order whatever their
+    index is, because their snapshot began that way.
     """
 
-    def __init__(self, connection: Connection, source: CaptureSource, *, ignores_case: bool = False) -> None:
+    def __init__(
+        self,
+        connection: Connection,
+        source: CaptureSource,
+        *,
+        ignores_case: bool = False,
+        moves: Mapping[str, Moves] = {},
+        ascending: Collection[str] = (),
+    ) -> None:
         self.connection = connection
         self.source = source
         self.ignores_case = ignores_case
+        self.moves = {name: moves.get(name, {}) for name in source.tables}
+        self.ascending = ascending
         self.names = {self._fold(connection.locate(name)): name for name in source.tables}
         if len(self.names) < len(source.tables):
             raise UsageError(f"two of {source.tables} are the same table", "Name it once")
@@ -140,10 +170,15 @@ class Catalog(WantedTables):
 
     def refresh(self, name: str) -> Table | None:
         """Look at a table again. Raises UsageError if it cannot be followed."""
-        self.tables[name] = table = describe(self.connection, name)
+        table = describe(self.connection, name)
+        if table is not None and name in self.ascending:
+            table = table._replace(descending=())
+        self.tables[name] = table
         self.misfits.pop(name, None)
-        if table is not None and (misfit := self.source.describe_misfit(name, table.columns)):
-            self.misfits[name] = misfit
+        if table is not None:
+            rename = self.source.describe_rename(name, self.moves[name], table.columns)
+            if misfit := rename or self.source.describe_misfit(name, table.columns):
+                self.misfits[name] = misfit
         return table
 
     def check_columns(self) -> None:
@@ -153,7 +188,11 @@ class Catalog(WantedTables):
 
     def must_wait(self, change: Change) -> bool:
         """Whether a change lacks a wanted column, as its table does now. After a deploy, it may fit."""
-        return change.relation.is_outdated and change.relation.name in self.misfits
+        relation = change.relation
+        if relation.name not in self.misfits:
+            return False
+        moves = self.moves[relation.name]
+        return relation.is_outdated or bool(self.source.describe_rename(relation.name, moves, relation.columns))
 
     def existing(self, name: str) -> Table:
         if (table := self.tables[name]) is None:
@@ -167,14 +206,33 @@ class Catalog(WantedTables):
     def layout(self, name: str, parse: Callable[[Mapping[str, str]], Layout]) -> Layout:
         table = self.refresh(name)
         layout = parse({column: kind.kind for column, kind in table.columns.items()} if table else {})
-        relation = layout.relation
+        self.annotate(layout.relation)
+        return layout
+
+    def annotate(self, relation: Relation) -> None:
+        """Record in a relation how it compares with the table and with the fields."""
+        name = relation.name
+        table = self.tables[name]
         reader_columns = self.source.of_table(name).reader_columns(relation.columns)
         relation.reader_key = [place for place, column in enumerate(relation.columns) if column in reader_columns]
         key = [place for place, column in enumerate(relation.columns) if table and column in table.key]
         relation.identity = [*relation.key, *key, *relation.reader_key]
         relation.is_outdated = bool(self.source.describe_misfit(name, relation.columns))
         relation.lacks_key = table is None or len(key) < len(table.key)
-        return layout
 
     def _fold(self, table: TableName) -> TableName:
         return (table[0].lower(), table[1].lower()) if self.ignores_case else table
+
+
+class StatementsOf(WantedTables):
+    """Wants the statements that affect one table of a catalog, and no rows."""
+
+    def __init__(self, catalog: Catalog, name: str) -> None:
+        self.catalog = catalog
+        self.name = name
+
+    def names_of(self, table: TableName) -> list[str]:
+        return [name for name in self.catalog.names_of(table) if name == self.name]
+
+    def layout(self, name: str, parse: Callable[[Mapping[str, str]], Layout]) -> None:
+        return None

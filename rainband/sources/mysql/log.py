@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, suppress
 
 from rainband.connections.mysql import Connection
@@ -17,11 +16,31 @@ from rainband.sources.mysql.stream import EventStream
 OTHER_HISTORY = "possibly after a restore or a failover, or because it is another server"
 
 
-class Log:
-    """Starts at `position`, or else at the present. Raises ConnectionError or UnreadableLog.
+class OpenTransaction:
+    """A transaction of which only some items were taken. After a restart, the server sends all of them again.
 
-    Its attributes `gtids`, `latest`, `unfinished`, `emitted` and `prepared` are those of a `Position`. `unread_xids`
-    collects the XA transactions that were committed, but whose rows are in the log before the first start.
+    `taken` counts those items by table, across restarts.
+    """
+
+    def __init__(self, mark: Mark, taken: Iterable[tuple[str, int]] = ()) -> None:
+        self.mark = mark
+        self.taken = dict(taken)
+        self.received: dict[str, int] = {}  # on this connection
+
+    def count_item(self, table: str) -> bool:
+        """Count the next item of a table. Returns False if it was taken before the restart."""
+        self.received[table] = received = self.received.get(table, 0) + 1
+        if received <= self.taken.get(table, 0):
+            return False
+        self.taken[table] = received
+        return True
+
+
+class Log:
+    """A cursor in the binlog, at `position` or else at the present. Raises ConnectionError or UnreadableLog.
+
+    Its attributes `gtids`, `latest` and `prepared` are those of a `Position`. `unread_xids` collects the XA
+    transactions that were committed, but whose rows are in the log before the first start.
     """
 
     def __init__(self, server: LogServer, position: Position | None, connect: Callable[[], Connection]) -> None:
@@ -29,15 +48,20 @@ class Log:
         self.connect = connect
         self.name = server.connection.server.name
         gtids = server.gtids(None if position is None else position.gtids)
+        if gtids is None and server.may_catch_up():
+            raise ConnectionError(
+                f"{self.name} is a replica that lacks transactions that were read. The spout continues once it has "
+                "caught up. Only if it was promoted without them does the spout need a new snapshot"
+            )
         if gtids is None:
             raise UnreadableLog(f"{self.name} lacks transactions that were read, {OTHER_HISTORY}")
         self.gtids = gtids
         self.latest: Mark | None = position.latest if position else None
-        self.unfinished: Mark | None = position.unfinished if position else None
-        self.emitted = Counter(dict(position.emitted if position else ()))
+        self.unfinished: OpenTransaction | None = None
+        if position and position.unfinished:
+            self.unfinished = OpenTransaction(position.unfinished, position.emitted)
         self.prepared = set(position.prepared if position else ())
         self.unread_xids: list[str] = []
-        self._seen: Counter[str] = Counter()
         self._last_end: Place = (0, 0)
         self._error: Exception | None = None
         self.is_emptied = False  # the last `receive` has parsed all that had arrived
@@ -69,6 +93,17 @@ class Log:
                 if is_emptied and not stream.has_ended:
                     stream.wait()
         return 0
+
+    def peek_statements(self, wanted: WantedTables) -> Iterator[Statement]:
+        """Read the statements between the finished transactions and the end of the log, on another connection."""
+        parser = Parser(wanted, self.parser.charsets)
+        with closing(self.connect()) as session, suppress(UnreadableLog):  # the reader stops when it gets there
+            stream = EventStream(session, self.server, str(self.gtids), follows=False)
+            while not stream.has_ended:
+                if parser.parse(stream.receive, items_max=0) and not stream.has_ended:
+                    stream.wait()
+                yield from [item for item in parser.items if isinstance(item, Statement)]
+                parser.items.clear()
 
     def receive(self, limit: int) -> None:
         """Parse what has arrived. An error is raised only once all items before it have been taken."""
@@ -109,16 +144,11 @@ class Log:
         return taken
 
     def _is_new(self, item: Change | Statement, table: str) -> bool:
-        if not self._seen:
-            mark = mark_of(item.transaction)
-            if self.unfinished not in (None, mark):
-                raise UnreadableLog(f"{self.name} does not continue a partly read transaction, {OTHER_HISTORY}")
-            self.unfinished = mark
-        self._seen[table] = seen = self._seen.get(table, 0) + 1
-        if seen <= self.emitted.get(table, 0):
-            return False
-        self.emitted[table] = seen
-        return True
+        if self.unfinished is None:
+            self.unfinished = OpenTransaction(mark_of(item.transaction))
+        elif not self.unfinished.received and self.unfinished.mark != mark_of(item.transaction):
+            raise UnreadableLog(f"{self.name} does not continue a partly read transaction, {OTHER_HISTORY}")
+        return self.unfinished.count_item(table)
 
     def _finish(self, commit: Commit) -> None:
         self.gtids.add(commit.transaction.gtid)
@@ -132,10 +162,8 @@ class Log:
                 self.prepared.remove(xid)
             elif phase == "COMMIT":
                 self.unread_xids.append(xid)
-        if self.unfinished is not None and self.unfinished[:2] == commit.transaction.gtid:
+        if self.unfinished is not None and self.unfinished.mark[:2] == commit.transaction.gtid:
             self.unfinished = None
-            self.emitted.clear()
-            self._seen.clear()
 
     def is_visible(self) -> bool:
         """Whether a SELECT sees all transactions that were taken."""

@@ -20,6 +20,8 @@ class KnownTable(NamedTuple):
     """The order in which `last` is valid."""
     columns: tuple[tuple[str, str, str, bool, bool], ...]
     """The name and the `ColumnType` of each column."""
+    moves: tuple[tuple[str, str], ...] = ()
+    """The items of its `Moves`. They are stored only if there are any, because release 0.7.0 cannot read them."""
 
 
 class Position(NamedTuple):
@@ -38,7 +40,7 @@ class Position(NamedTuple):
     tables: tuple[KnownTable, ...]
 
     def stored(self) -> tuple[Any, ...]:
-        return *self[:-1], tuple(map(tuple, self.tables))
+        return *self[:-1], tuple([tuple(table) if table.moves else table[:-1] for table in self.tables])
 
 
 def position_of(stored: Any) -> Position:

@@ -12,6 +12,8 @@ from rainband.sources.mysql.snapshot import CHUNK_ROWS, Key, estimate_rows, read
 if TYPE_CHECKING:
     from rainband.sources.mysql.spout import MySqlSource
 
+IN_INDEX_ORDER = ("", None)  # in a position, unless release 0.7.0 began its tables, in ascending order
+
 
 class PresentReader(Reader):
     """Reads all tables in one transaction. Its position has the last key of each, or None after the last."""
@@ -21,10 +23,11 @@ class PresentReader(Reader):
         self.position = position
         self.copied: dict[str, Key | None] = {name: dict(position or ()).get(name, ()) for name in source.tables}
         self.ended = all(last is None for last in self.copied.values())
+        self.is_ascending = bool(position) and IN_INDEX_ORDER not in position
         self.connection = source.connect()
         with ExitStack() as stack:
             stack.enter_context(closing(self.connection))
-            self.catalog = Catalog(self.connection, source)
+            self.catalog = Catalog(self.connection, source, ascending=source.tables if self.is_ascending else ())
             self.catalog.check_columns()
             self.rows_left = sum([estimate_rows(self.connection, self.catalog.existing(name)) for name in self.copied])
             self.connection.run("START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY")
@@ -35,7 +38,7 @@ class PresentReader(Reader):
         table = self.catalog.existing(name)
         chunk = read_chunk(self.catalog, table, after, min(limit, CHUNK_ROWS), self.source.context.wall())
         self.copied[name] = chunk.last
-        self.position = tuple(self.copied.items())
+        self.position = tuple(self.copied.items()) if self.is_ascending else (*self.copied.items(), IN_INDEX_ORDER)
         self.ended = all(last is None for last in self.copied.values())
         self.rows_left -= len(chunk.rows)
         return self.source.block_of(chunk.rows) if chunk.rows else ()

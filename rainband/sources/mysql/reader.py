@@ -20,12 +20,13 @@ from rainband.sources.capture.changes import DELETE, TRUNCATE, Change, Relation,
 from rainband.sources.contract import Block, Reader
 from rainband.sources.messages import Trickle
 from rainband.sources.mysql.binlog import Place, Statement, UnreadableLog
-from rainband.sources.mysql.catalog import Catalog, ColumnType, Table
+from rainband.sources.mysql.catalog import Catalog, ColumnType, StatementsOf, Table
 from rainband.sources.mysql.log import Log
 from rainband.sources.mysql.position import KnownTable, Position, position_of
+from rainband.sources.mysql.renames import DROPPED, Moves, follow_moves, name_after, with_aliases
 from rainband.sources.mysql.servers import log_server
 from rainband.sources.mysql.snapshot import CHUNK_ROWS, Chunk, are_up_to, estimate_rows, key_of, read_chunk
-from rainband.sources.mysql.statements import Kind
+from rainband.sources.mysql.statements import Effect, Kind
 
 if TYPE_CHECKING:
     from rainband.sources.mysql.spout import MySqlSource
@@ -48,12 +49,14 @@ class ChangeReader(Reader):
     def __init__(self, source: MySqlSource, position: Any) -> None:
         self.source = source
         self.context = context = source.context
-        self.start_over = f"Start over with --replace --drop-state {context.task.component}, and empty what it filled"
+        self.start_over = source.start_over
         self.chunk: Chunk | None = None
         self.chunk_end: Place = (0, 0)
         self.chunk_rows = min(FIRST_CHUNK_ROWS, CHUNK_ROWS)
         self.check_at = context.now() + CHECK_S
         self.trickle = Trickle()
+        self.noticed_cascades: set[str] = set()
+        self.aliased: dict[Relation, Relation] = {}  # as each is read, until the next statement
         try:
             with ExitStack() as self.connections:
                 self._open(None if position is None else position_of(position))
@@ -66,9 +69,15 @@ class ChangeReader(Reader):
         self.server = server = log_server(self.connection)
         server.check_settings(self.source.tables)
         self.log = Log(server, position, self.source.connect)  # first, so that it has any later change to the catalog
-        self.catalog = Catalog(self.connection, self.source, ignores_case=server.ignores_case)
-        self.catalog.check_columns()
         stored = {known.name: known for known in position.tables} if position else {}
+        self.catalog = Catalog(
+            self.connection,
+            self.source,
+            ignores_case=server.ignores_case,
+            moves={name: dict(known.moves) for name, known in stored.items()},
+            ascending={name for name, known in stored.items() if known.last and " DESC" not in known.key_order},
+        )
+        self.catalog.check_columns()
         self.copied: dict[str, KnownTable] = {}
         for name in self.source.tables:
             known = stored.get(name) or _known(self.catalog.existing(name), ())
@@ -78,6 +87,7 @@ class ChangeReader(Reader):
         self.first_end = server.end_of_log()
         self.log.follow(self.connections.enter_context(closing(self.source.connect())), self.catalog)
         self._report_health()
+        self._report_update_cascades([name for name in self.source.tables if name not in stored])
         self._note_position()
         if position is None:
             self.source.report_new_snapshot(self.context.task)
@@ -132,8 +142,8 @@ class ChangeReader(Reader):
         self.position = Position(
             gtids=str(log.gtids),
             latest=log.latest,
-            unfinished=log.unfinished,
-            emitted=tuple(log.emitted.items()),
+            unfinished=log.unfinished.mark if log.unfinished else None,
+            emitted=tuple(log.unfinished.taken.items()) if log.unfinished else (),
             prepared=tuple(log.prepared),
             tables=tuple(self.copied.values()),
         ).stored()
@@ -167,11 +177,37 @@ class ChangeReader(Reader):
         if isinstance(taken, Statement):
             return self._apply(taken)
         for change in taken:
+            change.relation = self.aliased.get(change.relation) or self._apply_aliases(change.relation)
             if change.relation.is_outdated and change.op == DELETE and not change.relation.lacks_key:
                 change.is_whole = False  # a deletion needs only its key
         for name in self._uncopied():
             taken = self._sort_out(taken, name)
         return taken
+
+    def _apply_aliases(self, relation: Relation) -> Relation:
+        """Return the relation with the names by which the fields find its renamed columns."""
+        name = relation.name
+        moves = self.catalog.moves[name]
+        aliases = {moves[old]: old for old in self.source.wanted_columns(name, moves)}
+        if not relation.is_outdated:  # changes that lack a required column before its rename are dead letters
+            aliases = self._find_later_renames(relation) | aliases
+        self.aliased[relation] = relation
+        if aliases := self.source.useful_aliases(name, aliases, relation.columns):
+            self.aliased[relation] = with_aliases(relation, aliases)
+            self.catalog.annotate(self.aliased[relation])
+        return self.aliased[relation]
+
+    def _find_later_renames(self, relation: Relation) -> Moves:
+        """Look ahead in the log if a field would get its default, although its column may just have an old name."""
+        table = self.catalog.tables[relation.name]
+        if table is None or not self.source.vanished_columns(table.name, table.columns, relation.columns):
+            return {}
+        renames = {name: name for name in relation.columns if name not in table.columns}
+        for statement in self.log.peek_statements(StatementsOf(self.catalog, table.name)) if renames else ():
+            renames = {old: name_after(statement.effect, new) for old, new in renames.items()}
+            if all(new == DROPPED or new in table.columns for new in renames.values()):
+                break
+        return renames
 
     def _emit_chunk(self, chunk: Chunk, limit: int) -> list[Change]:
         """Emit the next part of a chunk. Rows that were inserted meanwhile may take it above `limit`."""
@@ -179,7 +215,9 @@ class ChangeReader(Reader):
         if part is chunk:
             self.chunk = None
         known = self.copied[chunk.table.name]
-        self.copied[known.name] = known._replace(last=part.last) if known.last else _known(chunk.table, part.last)
+        if not known.last:
+            known = _known(chunk.table, ())._replace(moves=known.moves)
+        self.copied[known.name] = known._replace(last=part.last)
         self.uncopied_rows -= len(part.rows)
         return part.current_rows()
 
@@ -195,10 +233,10 @@ class ChangeReader(Reader):
                 # These changes are older than the table's key, so they cannot be compared with it.
                 return [change for change in changes if change.relation.name != name] + self._copy_again(name)
             keys = {change: key_of(table, change) for change in ahead}
-            are_copied = are_up_to(self.connection, list(keys.values()), last)
+            are_copied = are_up_to(self.connection, table, list(keys.values()), last)
             ahead = [change for change, is_copied in zip(ahead, are_copied, strict=True) if not is_copied]
             if chunk is not None:
-                are_inside = are_up_to(self.connection, [keys[change] for change in ahead], chunk.last)
+                are_inside = are_up_to(self.connection, table, [keys[change] for change in ahead], chunk.last)
                 chunk.newer.update([(keys[change], change) for change in compress(ahead, are_inside)])
         if not self.context.task.plan.has_state:  # without checkpoints, more may have been emitted than `last` says
             return changes
@@ -236,13 +274,19 @@ class ChangeReader(Reader):
         if self.chunk is not None and self.chunk.table.name == name:
             self.chunk = None  # it may be from before or after the statement
         old = self.copied[name]
+        replaced = self._follow_columns(name, statement.effect)
         table = self.catalog.refresh(name)
         changes = []
         if kind in (Kind.ALTERED, Kind.MIGRATED):
             if table is not None:
-                self.copied[name] = old._replace(columns=_known(table, None).columns)
+                # The type of a renamed column is kept, because the rename may be undone.
+                absent = {column for column, new in self.catalog.moves[name].items() if new != DROPPED} - {
+                    *table.columns
+                }
+                columns = (*_known(table, None).columns, *[column for column in old.columns if column[0] in absent])
+                self.copied[name] = self.copied[name]._replace(columns=columns)
                 if old.last != ():
-                    self._report_alterations(table, old, statement)
+                    self._report_alterations(table, old, statement, replaced)
         elif kind is Kind.REWRITTEN and not self.source.snapshot:
             self._report_unlogged(f"the table {name} {HAPPENINGS[kind]}")
         else:
@@ -255,7 +299,17 @@ class ChangeReader(Reader):
                 then = " and a new snapshot" if is_copied_again else ""
                 self.context.task.report_notice(f"the table {name} {HAPPENINGS[kind]}, so it gets a truncate{then}")
         self._report_health()
+        self._report_update_cascades([name])
         return changes
+
+    def _follow_columns(self, name: str, effect: Effect) -> list[str]:
+        """Update the moves of a table. Returns the names that other columns have taken."""
+        moves = {} if effect.kind in (Kind.DROPPED, Kind.REPLACED) else self.catalog.moves[name]
+        wanted = self.source.wanted_columns(name, [*effect.dropped, *effect.renamed_from])
+        self.catalog.moves[name], replaced = follow_moves(moves, effect, wanted)
+        self.copied[name] = self.copied[name]._replace(moves=tuple(self.catalog.moves[name].items()))
+        self.aliased.clear()
+        return replaced
 
     def _report_logged_write(self, statement: Statement) -> None:
         if statement.name:
@@ -270,18 +324,17 @@ class ChangeReader(Reader):
                 f"{', '.join(self.source.tables)} through a trigger, a view or a function are missed"
             )
 
-    def _report_alterations(self, table: Table, old: KnownTable, statement: Statement) -> None:
+    def _report_alterations(self, table: Table, old: KnownTable, statement: Statement, replaced: list[str]) -> None:
         """ALTER TABLE logs no rows, even if it changes all of them."""
         effect = statement.effect
         old_types = {column[0]: ColumnType(*column[1:]) for column in old.columns}
         stated_types = {column.lower(): text for column, text in effect.redefined}
         added = [column for column in table.columns if column.lower() in map(str.lower, effect.added)]
-        dropped = list(effect.dropped)
-        vanished = self.source.vanished_columns(table.name, old_types, table.columns)
+        dropped = [*effect.dropped, *[column for column, new in old.moves if new and not name_after(effect, new)]]
         notices = []
         if effect.kind is Kind.MIGRATED:
             added = [column for column in table.columns if column not in old_types]
-            dropped = vanished
+            dropped = self.source.vanished_columns(table.name, old_types, table.columns)
             notices.append("was swapped by an online migration, and is assumed to have the same rows")
         converted = [
             column
@@ -289,31 +342,39 @@ class ChangeReader(Reader):
             if column in old_types
             and new.may_convert(old_types[column], stated_types.get(column.lower(), ""), is_strict=statement.is_strict)
         ]
-        altered = {"added": added, "converted": converted}
-        if table.name not in self.catalog.misfits:  # which is an outage already
+        replaced = [column for column in replaced if column.lower() not in map(str.lower, added)]
+        altered = {"added": added, "converted": converted, "replaced": replaced}
+        if not self.source.describe_misfit(table.name, table.columns):  # which is an outage already
             altered["dropped"] = dropped
-            if not self.source.as_dict:  # a field with a default would silently get that
-                altered["renamed or dropped"] = [column for column in vanished if column not in dropped]
         for verb, columns in altered.items():
             if wanted := self.source.wanted_columns(table.name, columns):
                 what = f"ALTER TABLE has {verb} the column {', '.join(wanted)} of {table.name}"
                 self._report_unlogged(f"{what}, for which the binlog has no changes")
         if unread := [column for column in added if not self.source.wanted_columns(table.name, [column])]:
             notices.append(f"has the new column {', '.join(unread)}, which the spout does not read")
-        if renamed := self.source.wanted_columns(table.name, effect.renamed):
+        familiar = {column.lower() for column in [*replaced, *dict(old.moves)]}  # a gap already, or an undone rename
+        renamed = [column for column in effect.renamed if column.lower() not in familiar]
+        if renamed := self.source.wanted_columns(table.name, renamed):
             notices.append(f"has a column that was renamed to {', '.join(renamed)}. Earlier rows are not emitted again")
         for notice in notices:
             self.context.task.report_notice(f"the table {table.name} {notice}")
 
     def _report_unlogged(self, problem: str) -> None:
         self.context.report_gap(f"{problem}. If that has changed rows: {self.start_over}")
-        if self._has_copy():
+        if self.source.has_keyed_copy:
             self.source.stale_reason = problem
 
-    def _has_copy(self) -> bool:
-        """Whether a query or a sink keeps rows by key."""
-        components = self.context.task.plan.components.values()
-        return bool(self.source.reader_key) or any(component.sink_key for component in components)
+    def _report_update_cascades(self, names: list[str]) -> None:
+        """Give one notice for ON UPDATE CASCADE. It is common, and harmless as long as the parent's key stays."""
+        tables = filter(None, map(self.catalog.tables.get, names))
+        names = [table.name for table in tables if table.has_update_cascade]
+        names = [name for name in names if name not in self.noticed_cascades]
+        if names and not self.server.logs_cascades:
+            self.noticed_cascades.update(names)
+            self.context.task.report_notice(
+                f"the binlog lacks the changes that ON UPDATE CASCADE or SET NULL makes to {', '.join(names)}. If you "
+                "ever change a key that they refer to, start over"
+            )
 
     def _report_health(self) -> None:
         reasons = [self.source.stale_reason]

@@ -73,6 +73,10 @@ class LogServer:
     def is_replica(self) -> bool:
         raise NotImplementedError
 
+    def may_catch_up(self) -> bool:
+        """Whether it was set up as a replica, even if its replication is stopped."""
+        return self.is_replica()
+
     def gtids(self, text: str | None) -> MySqlGtids | MariaDbGtids | None:
         """The stored set, or None if the server lacks some of it. Without `text`, all that a SELECT sees now."""
         raise NotImplementedError
@@ -120,6 +124,11 @@ class MariaDb(LogServer):
 
     def is_replica(self) -> bool:
         return any(count != "0" for _, count in self.connection.run("SHOW GLOBAL STATUS LIKE 'Slaves_running'"))
+
+    def may_catch_up(self) -> bool:
+        # SHOW SLAVE STATUS needs another privilege. CHANGE MASTER sets this period.
+        periods = self.connection.run("SHOW GLOBAL STATUS LIKE 'Slave_heartbeat_period'")
+        return self.is_replica() or any(float(period or 0) for _, period in periods)
 
     def gtids(self, text: str | None) -> MariaDbGtids | None:
         file, offset = self._visible_end()

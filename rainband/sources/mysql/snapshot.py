@@ -43,7 +43,7 @@ class Chunk:
             return self
         last = key_of(self.table, self.rows[count - 1])
         keys = list(self.newer)
-        newer = {key: self.newer.pop(key) for key in compress(keys, are_up_to(connection, keys, last))}
+        newer = {key: self.newer.pop(key) for key in compress(keys, are_up_to(connection, self.table, keys, last))}
         first = Chunk(self.table, self.rows[:count], last, self.transaction, newer)
         del self.rows[:count]
         return first
@@ -64,9 +64,10 @@ def read_chunk(catalog: Catalog, table: Table, after: Key, rows_max: int, time: 
     columns = [_select_exactly(quoted(name), column) for name, column in types.items()]
     # With (a, b) > (1, 2), the server would scan the index from its start.
     condition = "FALSE" if after else "TRUE"
-    for name, literal in reversed(list(zip(map(quoted, table.key), after, strict=False))):
-        condition = f"({name} > {literal} OR {name} = {literal} AND {condition})"
-    order = ", ".join(map(quoted, table.key))
+    for name, literal in reversed(list(zip(table.key, after, strict=False))):
+        behind = "<" if name in table.descending else ">"
+        condition = f"({quoted(name)} {behind} {literal} OR {quoted(name)} = {literal} AND {condition})"
+    order = ", ".join([f"{quoted(name)} DESC" if name in table.descending else quoted(name) for name in table.key])
     query = f"SELECT {', '.join(columns)} FROM {table.path} WHERE {condition} ORDER BY {order} LIMIT {rows_max}"
     selected, is_complete = catalog.connection.fetch(query, CHUNK_BYTES)
     loaders = {name: selected_loader(column.kind, column.charset) for name, column in types.items()}
@@ -98,15 +99,24 @@ def key_of(table: Table, change: Change) -> Key:
     return tuple(literals)
 
 
-def are_up_to(connection: Connection, keys: Sequence[Key], last: Key | None) -> list[bool]:
+def are_up_to(connection: Connection, table: Table, keys: Sequence[Key], last: Key | None) -> list[bool]:
     """Whether each key is at most `last`, where () lies before all keys, and None behind them."""
     if not last:
         return [last is None] * len(keys)
-    tests = [f"({', '.join(key)}) <= ({', '.join(last)})" for key in keys]
+    tests = [_compare_keys(table, key, last) for key in keys]
     answers = []
     for start in range(0, len(tests), COMPARISONS_PER_QUERY):
         answers += connection.run(f"SELECT {', '.join(tests[start : start + COMPARISONS_PER_QUERY])}")[0]
     return [answer == "1" for answer in answers]
+
+
+def _compare_keys(table: Table, first: Key, second: Key) -> str:
+    """Return the condition that `first` is not behind `second`. The values of descending columns change sides."""
+    pairs = [
+        (b, a) if name in table.descending else (a, b) for name, a, b in zip(table.key, first, second, strict=True)
+    ]
+    left, right = zip(*pairs, strict=True)
+    return f"({', '.join(left)}) <= ({', '.join(right)})"
 
 
 def _select_exactly(name: str, column: ColumnType) -> str:

@@ -53,6 +53,8 @@ class Effect(NamedTuple):
     """The new names of renamed columns."""
     redefined: tuple[tuple[str, str], ...] = ()
     """Columns with the type that they are given, if that is a PLAIN_TYPE, or with GENERATED."""
+    renamed_from: tuple[str, ...] = ()
+    """The old names of the `renamed` columns."""
 
 
 class Token(NamedTuple):
@@ -124,7 +126,7 @@ def _alterations(table: TableName, tokens: list[Token], *, drops_duplicates: boo
         yield from [Effect(name, Kind.REWRITTEN) for name in (table, *partners)]
     added: list[str] = []
     dropped: list[str] = []
-    renamed: list[str] = []
+    renames: dict[str, str] = {}
     redefined: list[tuple[str, str]] = []
     if tokens and tokens[0].word in ("WAIT", "NOWAIT"):
         tokens = tokens[2 if tokens[0].word == "WAIT" else 1 :]
@@ -139,14 +141,22 @@ def _alterations(table: TableName, tokens: list[Token], *, drops_duplicates: boo
         elif verb.word in ("CHANGE", "MODIFY"):
             column, *definition = rest[1:] if verb.word == "CHANGE" else rest
             if column.name != rest[0].name:
-                renamed.append(column.name)
+                renames[rest[0].name] = column.name
             if stated_type := _type_in(definition):
                 redefined.append((column.name, stated_type))
         elif verb.word == "RENAME" and len(rest) > 2:
-            renamed.append(rest[2].name)
+            renames[rest[0].name] = rest[2].name
         elif verb.word == "RENAME":
             yield from _renames([(table, rest[-1].table)])
-    yield Effect(table, Kind.ALTERED, tuple(added), tuple(dropped), tuple(renamed), tuple(redefined))
+    yield Effect(
+        table=table,
+        kind=Kind.ALTERED,
+        added=tuple(added),
+        dropped=tuple(dropped),
+        renamed=tuple(renames.values()),
+        redefined=tuple(redefined),
+        renamed_from=tuple(renames),
+    )
 
 
 def _type_in(definition: list[Token]) -> str:

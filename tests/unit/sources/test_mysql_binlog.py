@@ -5,9 +5,11 @@ import os
 import re
 import struct
 import sys
+import tracemalloc
 import zlib
 from base64 import b64decode
 from contextlib import suppress
+from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path
 from random import Random
@@ -19,7 +21,7 @@ from rainband import UsageError
 from rainband.sources import MySqlChanges
 from rainband.sources.capture.changes import Change
 from rainband.sources.capture.rows import values_of
-from rainband.sources.mysql.binlog import PAYLOAD, Commit, Parser, Statement, UnreadableLog, WantedTables
+from rainband.sources.mysql.binlog import HEADER, PAYLOAD, QUERY, Commit, Parser, Statement, UnreadableLog, WantedTables
 from rainband.sources.mysql.catalog import ColumnType
 from rainband.sources.mysql.gtids import MariaDbGtids, MySqlGtids
 from rainband.sources.mysql.statements import Kind, effects_of
@@ -115,6 +117,22 @@ def test_a_missing_event_stops_the_parser(recording, kinds):
         recording.parse(events)
 
 
+@pytest.mark.skipif(not HAS_ZSTD, reason="needs backports.zstd")
+@pytest.mark.parametrize("stated_size", [HEADER.size, 0xF0000000])
+def test_a_damaged_size_in_a_compressed_transaction_takes_no_memory(stated_size):
+    zstd = import_module("compression.zstd" if sys.version_info >= (3, 14) else "backports.zstd")
+    packed = zstd.compress(HEADER.pack(0, QUERY, 1, 0xF0000000, 0, 0))
+    body = bytes([2, 1, 0, 3, 9, 254]) + stated_size.to_bytes(8, "little") + b"\0" + packed
+    events = iter([HEADER.pack(0, PAYLOAD, 1, HEADER.size + len(body), 0, 0) + body])
+    tracemalloc.start()
+    try:
+        with pytest.raises(UnreadableLog, match=r"an event is (larger|shorter)"):
+            Parser(WantedTables(), {}).parse(lambda: next(events, None), items_max=10)
+        assert tracemalloc.get_traced_memory()[1] < 8 << 20
+    finally:
+        tracemalloc.stop()
+
+
 @pytest.mark.slow
 def test_random_damage_gives_only_a_clear_error_or_well_formed_changes(recording):
     """The checksums are made to fit, so that the damage reaches the parser."""
@@ -194,6 +212,7 @@ def test_what_an_alter_does_to_columns():
         "shop",
     )
     assert (effect.added, effect.dropped, effect.renamed) == (("a", "b", "key"), ("c",), ("e", "h"))
+    assert effect.renamed_from == ("d", "g")
 
 
 @pytest.mark.parametrize(
