@@ -20,7 +20,7 @@ it marks deletions, depends on the spouts above it, so `lookups.py` fits it once
 """
 
 from rainband.streams.builder import StreamBuilder
-from rainband.streams.elements import Joined, Top, Windowed
+from rainband.streams.elements import Joined, Top, Windowed, WindowUpdate
 from rainband.streams.keyed import KeyedStream, WindowedStream
 from rainband.streams.results import Results, run_stream
 from rainband.streams.sides import Latest
@@ -34,6 +34,7 @@ __all__ = [
     "Stream",
     "StreamBuilder",
     "Top",
+    "WindowUpdate",
     "Windowed",
     "WindowedStream",
     "run_stream",

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterable, Callable, Iterable, Mapping, Sequence
+from copy import copy
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, Unpack, overload
 
 from rainband import (
@@ -23,11 +25,12 @@ from rainband.durations import Seconds, in_seconds
 from rainband.formats import Fields
 from rainband.sinks import PrintSink
 from rainband.sources import IterableSpout, PushSource, SourceSpout
-from rainband.streams.assembly import Assembly
+from rainband.streams.assembly import Assembly, inlet_of
 from rainband.streams.converting import ModelConverter
+from rainband.streams.early import check_early_results
 from rainband.streams.elements import fields_of
 from rainband.streams.hints import SOURCES, no_such_step, snake_case
-from rainband.streams.iterables import ElementSpout, shape_of
+from rainband.streams.iterables import ElementReader, ElementSpout, shape_of, time_of_model, with_event_time
 from rainband.streams.lookups import Lookups
 from rainband.streams.operators import TRUNCATIONS
 from rainband.streams.ordering import Ordering
@@ -37,9 +40,16 @@ from rainband.streams.steps import SOURCE, Address, Read, Resources, Shape, Step
 from rainband.streams.stream import Stream
 from rainband.streams.traits import MAPS
 from rainband.streams.writing import automatic_name, is_same_destination
+from rainband.topology.row_times import takes_row
 
 T = TypeVar("T")
+Dated = str | EventTime | Callable[[T], object] | None
 BUFFER = "topology.executor.receive.buffer.size"
+
+
+class SourceOptions(Resources, total=False):
+    name: str
+    parallelism: int
 
 
 def seconds_field(event_time: object) -> str:
@@ -124,15 +134,15 @@ class StreamBuilder(TopologyBuilder):
 
     @overload
     def source(
-        self, source: Spout, /, *, of: type[T], name: str = "", parallelism: int = 1, **reserved: Unpack[Resources]
+        self, source: Spout, /, *, of: type[T], event_time: Dated[T] = None, **options: Unpack[SourceOptions]
     ) -> Stream[T]: ...
     @overload
     def source(
-        self, source: SourceSpout[T], /, *, name: str = "", parallelism: int = 1, **reserved: Unpack[Resources]
+        self, source: SourceSpout[T], /, *, event_time: Dated[T] = None, **options: Unpack[SourceOptions]
     ) -> Stream[T]: ...
     @overload
     def source(
-        self, source: Spout, /, *, name: str = "", parallelism: int = 1, **reserved: Unpack[Resources]
+        self, source: Spout, /, *, event_time: Dated[Any] = None, **options: Unpack[SourceOptions]
     ) -> Stream[Any]: ...
     @overload
     def source(
@@ -141,10 +151,8 @@ class StreamBuilder(TopologyBuilder):
         /,
         *,
         of: type[T] | None = None,
-        name: str = "",
-        parallelism: int = 1,
-        event_time: str | EventTime | Callable[[T], object] | None = None,
-        **reserved: Unpack[Resources],
+        event_time: Dated[T] = None,
+        **options: Unpack[SourceOptions],
     ) -> Stream[T]: ...
     def source(
         self,
@@ -162,32 +170,44 @@ class StreamBuilder(TopologyBuilder):
         """Add `source`, which is a spout, a collection or a function that returns an iterator, and return its stream.
 
         If you pass `of`, either here or to the spout, the elements are instances of that class, and their values are
-        converted to the types of its fields. `event_time` is a field or a function of an element. `name` is the spout's
-        name. `parallelism`, `cpu`, `memory_mb` and `resources` work as in `set_spout`.
+        converted to the types of its fields. `event_time` is a field or a function of an element, and replaces that
+        of a spout. `name` is the spout's name. `parallelism`, `cpu`, `memory_mb` and `resources` work as in
+        `set_spout`.
 
         >>> words = StreamBuilder("words").source(["rain", "sun"])
         >>> list(run_stream(words.map(str.upper)))
         ['RAIN', 'SUN']
         """
         placement = {"parallelism": parallelism, "cpu": cpu, "memory_mb": memory_mb, "resources": resources}
-        if name:
-            return self._source(source, of, name, placement, event_time)
-        name = self.unused_name("source")
-        stream = self._source(source, of, name, placement, event_time)
-        self.mark_automatic_name(name)
+        spout_name = name or self.unused_name("source")
+        stream = self._source(source, of, spout_name, placement, event_time)
+        self._date_by_element(spout_name, stream.steps[0])
+        if not name:
+            self.mark_automatic_name(spout_name)
         return stream
+
+    def _date_by_element(self, name: str, read: Any) -> None:
+        """If the last spout's `event_time` is a function of the row, make it get the elements of the stream."""
+        spout = self._original(name)
+        if takes_row(getattr(spout, "event_time", None)):
+            inlet = replace(inlet_of(read, self.fields_at(read.address)), converter=read.converter)
+            spout = copy(spout)
+            spout._element_of = ElementReader(inlet)
+            self._components[-1] = with_spout(self._components[-1], {name: spout})
 
     def _source(self, source: Any, of: Any, name: str, placement: Mapping[str, Any], event_time: Any) -> Stream[Any]:
         if isinstance(source, (Spout, type)):
-            if event_time is not None:
-                raise InvalidTopology("source() was given a spout and event_time", "Pass event_time to the spout")
-            spout: Any = source
+            is_dated = event_time is not None and isinstance(source, Spout)
+            spout: Any = with_event_time(source, event_time) if is_dated else source
         elif fields_of(of) and not callable(event_time):
             spout = IterableSpout(source, of=of, event_time=event_time)
         else:
+            converter = self._converter(name, of)
+            if converter is not None and callable(event_time):
+                event_time = partial(time_of_model, event_time, converter)
             self.set_spout(name, ElementSpout(source, event_time), **placement)
             shape = shape_of(source) if of is None else Shape(of, fields_of(of))
-            return self._whole_items(name, shape, self._converter(name, of))
+            return self._whole_items(name, shape, converter)
         if isinstance(spout, PushSource) and spout.is_whole:
             self.set_spout(name, spout, **placement)
             return self._whole_items(name, Shape(of, fields_of(of)), self._converter(name, of))
@@ -336,8 +356,10 @@ class StreamBuilder(TopologyBuilder):
         """Use another builder, so that more steps can follow, as in a notebook."""
         fields = {one.id: {name: stream.fields for name, stream in one.streams.items()} for one in components}
         subscribed = [(each.source, each.stream) for one in components for each in one.subscriptions]
-        assembly = Assembly(steps, fields, subscribed, Ordering(steps, feeding_state(components)), self.spout_names())
+        ordering = Ordering(steps, feeding_state(components))
+        assembly = Assembly(steps, fields, subscribed, ordering, self.spout_names())
         bolts = list(assembly.bolts())
+        single_tasks = check_early_results(ordering.readers, assembly.stage_of, components)
         components = [with_split_off(one, assembly) for one in components] if assembly.split_off else components
         spouts = {one.id: one.snapshot.original for one in components if one.kind == "spout"}
         reading = {one.id: [(each.source, each.stream) for each in one.subscriptions] for one in components}
@@ -357,7 +379,7 @@ class StreamBuilder(TopologyBuilder):
             follows_source = made.parallelism == SOURCE  # the plan gives it its tasks
             parallelism: Any = 1 if follows_source else made.parallelism
             if parallelism is None:
-                parallelism = self._parallelism
+                parallelism = 1 if made.name in single_tasks else self._parallelism
             builder._step_site = made.site
             inputs = builder.set_bolt(
                 made.name, made.bolt, parallelism, config=made.config, rate=made.rate, cost=made.cost,

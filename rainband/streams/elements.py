@@ -29,6 +29,19 @@ class Windowed(NamedTuple, Generic[K, V]):
     end: float
 
 
+class WindowUpdate(NamedTuple, Generic[K, V]):
+    """A result of a window with `early_s`: the aggregate `value` so far for one `key`, between `start` and `end`.
+
+    It replaces the window's earlier results. The last one, when the window closes, has `is_final` set.
+    """
+
+    key: K
+    value: V
+    start: float
+    end: float
+    is_final: bool
+
+
 class Joined(NamedTuple, Generic[K, V, W]):
     """The result of a join: a `left` element and the `right` element with the same `key`, or None if there is none."""
 
@@ -170,4 +183,4 @@ def with_parts(element: Any, convert: Callable[[Any], Any]) -> Any:
         return {name: convert(part) for name, part in element.items()}
     if kind is Match:
         return Match(element.key, element.start, element.end, convert(element.elements))
-    return kind(*map(convert, element)) if kind is Windowed or kind is Joined else element
+    return kind(*map(convert, element)) if kind is Windowed or kind is Joined or kind is WindowUpdate else element

@@ -3,15 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
+from copy import copy
 from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from rainband import EventTime, TopologyContext
+from rainband import EventTime, TopologyContext, Tuple
 from rainband.formats import Fields
-from rainband.sources import IterableSpout, SourceContext
+from rainband.sources import IterableSpout, SourceContext, SourceSpout
 from rainband.sources.iterables import AsTheyAre
+from rainband.streams.converting import ModelConverter
 from rainband.streams.elements import VALUE, field_of, fields_of
+from rainband.streams.links import Reader
+from rainband.streams.program import Inlet
 from rainband.streams.steps import Shape
 
 
@@ -30,6 +35,41 @@ class ElementSpout(IterableSpout):
 
 def time_of(how: EventTime | Callable[[Any], object], values: Sequence[Any], stream: str) -> object:
     return how.seconds(field_of(how.field, values[0])) if isinstance(how, EventTime) else how(values[0])
+
+
+def time_of_model(function: Callable[[Any], object], converter: ModelConverter, item: Any) -> object:
+    """Call an `event_time` function with the model. One that was written for 0.7.0 fails on that, and gets the dict."""
+    try:
+        return function(converter.instance(item))
+    except Exception:
+        if isinstance(item, Mapping):
+            with suppress(Exception):
+                return function(item)
+        raise
+
+
+class ElementReader:
+    """Makes the element for a spout's `event_time` function, as the first step after the spout does."""
+
+    def __init__(self, inlet: Inlet) -> None:
+        self.inlet = inlet
+        self.reader = Reader(inlet)
+
+    def __reduce__(self) -> tuple[object, ...]:
+        return ElementReader, (self.inlet,)
+
+    def __call__(self, row: Tuple) -> Any:
+        return self.reader.read(row)
+
+
+def with_event_time(spout: Any, event_time: object) -> Any:
+    """Return a copy of the spout that has this `event_time`."""
+    spout = copy(spout)
+    if isinstance(spout, SourceSpout):
+        spout._set_event_time(event_time)
+    else:
+        spout.event_time = event_time
+    return spout
 
 
 def shape_of(items: Any) -> Shape:

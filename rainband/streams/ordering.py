@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 
 from rainband import Last, Sink
-from rainband.streams.elements import PAIR, Joined, Windowed
+from rainband.streams.elements import PAIR, Joined, Windowed, WindowUpdate
 from rainband.streams.functions import fields_read_by
 from rainband.streams.keyed import no_key, span_of
 from rainband.streams.stages import Stage, has_state, readers_of
@@ -102,7 +102,7 @@ def has_key_of(step: Step, head: Head) -> bool:
         key_steps = [step.key_by] if isinstance(step, Head) and step.key_by else step.inputs
         functions = [key_by.key_step.function for key_by in key_steps]
         keys = [fields_read_by(other) for other in functions if other is not function]
-    names_its_key = head.shape.of in (tuple, Windowed, Joined)
+    names_its_key = head.shape.of in (tuple, Windowed, WindowUpdate, Joined)
     return all((fields and set(fields) <= set(key)) or (names_its_key and "key" in key) for key in keys)
 
 

@@ -88,6 +88,8 @@ class PaneOperator(Operator):
         self.following = Panes(bolt.window)
         self.start = 0.0
         self.is_in_window = True
+        if bolt.early_s is not None:
+            self.interval_s = float(bolt.early_s)
 
     def layout(self) -> dict[str, str]:
         return {"window": describe(self.bolt.window), "aggregate": self.aggregate.name}
@@ -146,6 +148,30 @@ class PaneOperator(Operator):
         else:
             self.kept.replace(position, position, [(start, partial)])
             self.scope.set_timer_before(panes.closes_at, CLOSE)
+        if self.interval_s is not None:
+            self.note_changed(start)
+
+    def note_changed(self, start: float) -> None:
+        """Note the windows of a pane. The pane is noted too, so that they are listed only once per interval."""
+        noted = len(self.scope.changed)
+        self.scope.note_changed(start)
+        if len(self.scope.changed) > noted:
+            for span in self.bolt.window.spans(start):
+                self.scope.note_changed(span)
+
+    def on_interval(self, record: Any) -> None:
+        """Emit the early result of a window. After a restart, the record is a key's timer, and stands for them all."""
+        self.scope.enter(None)
+        kept = self.kept.read()
+        spans: list[Any] = [record] if isinstance(record, tuple) else []
+        if record == CLOSE:
+            spans = sorted({span for pane in kept for span in self.bolt.window.spans(pane[0])})
+        for start, end in spans:
+            partials = [pane[1] for pane in kept if start <= pane[0] < end]
+            if partials and end > self.scope.clock:
+                self.scope.time = before(end)
+                value = self.aggregate.result(reduce(self.aggregate.merge, partials))
+                self.bolt.push_early(self.bolt.key[0], value, start, end)
 
     def on_timer(self, at: float, name: Any) -> None:
         self.push(at, self.end_window(at))

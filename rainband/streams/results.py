@@ -8,13 +8,15 @@ from dataclasses import replace
 from typing import Any, TypeVar
 
 from rainband import InvalidTopology, Sink, Spout, Topology, Tuple, run_topology
-from rainband.streams.elements import packed, row_of, unpacked
+from rainband.sources import PushSource
+from rainband.streams.elements import packed, record_of, row_of, unpacked
 from rainband.streams.frames import table_of
 from rainband.streams.iterables import ElementSpout
 from rainband.streams.keyed import KeyedStream
 from rainband.streams.steps import Shape, Step, Write, reads_above
 from rainband.streams.stream import Stream
 from rainband.streams.traits import CONSUMES, MAPS
+from rainband.streams.writing import has_columns
 
 log = logging.getLogger(__name__)
 T = TypeVar("T")
@@ -97,6 +99,8 @@ def rows_for(topology: Topology, spout: str, elements: Any) -> Any:
         return elements  # those of a table, or `run_topology` says which names there are
     if isinstance(code, ElementSpout):
         return [[element] for element in elements]
+    if isinstance(code, PushSource) and code.is_whole and not isinstance(elements, Mapping):
+        elements = [[each] if has_columns(each) and "value" not in record_of(each) else each for each in elements]
     streams = topology.plan.components[spout].streams
     by_stream = elements if isinstance(elements, Mapping) else {"default": elements}
     return {

@@ -15,7 +15,7 @@ from bisect import bisect_left
 from math import inf
 from typing import Any, Final
 
-from rainband import Tuple, UsageError, Window
+from rainband import Scope, Tuple, UsageError, Window
 from rainband.records.checkpoints import LACKS_MERGE, PARTIAL_RESULTS
 from rainband.state.values import copied, is_constant, same
 from rainband.streams.elements import Windowed
@@ -62,7 +62,8 @@ class RunOperator(FoldOperator):
         self.partials: list[Any] = []  # of the window that is ending
         if self._panes is not None:
             self._whole_state = self.whole_state
-            if bolt.updates != "all" and (self.is_edge or self.aggregate.can_share_panes()):
+            may_share = bolt.updates != "all" and self.interval_s is None
+            if may_share and (self.is_edge or self.aggregate.can_share_panes()):
                 self._shared_content = PARTIAL_RESULTS
 
     def layout(self) -> dict[str, str]:
@@ -70,6 +71,10 @@ class RunOperator(FoldOperator):
         if self._panes is not None and self.aggregate.merge is None:
             layout[LACKS_MERGE] = ""
         return layout
+
+    def open(self, scope: Scope) -> None:
+        super().open(scope)
+        self.bolt.with_runs = self.with_runs
 
     # Filling
 
@@ -172,6 +177,11 @@ class RunOperator(FoldOperator):
         self.scope.callback = "execute_window"
         value = self.aggregate.result(self.continued(self.bolt.current_value(), partials))
         self.bolt.chain.push(Windowed(self.bolt.key[0], value, window.start, window.end))
+
+    def with_runs(self, value: Any) -> Any:
+        """The value for an early result. A window has runs only if a deploy has just added `early_s`."""
+        partials, self.partials = self.partials, []
+        return self.continued(copied(value), partials) if partials else value
 
     def give_up(self, at: float, name: Any) -> dict[str, Any]:
         letter = super().give_up(at, name)

@@ -15,7 +15,7 @@ from rainband.streams.enriching import EnrichOptions, enriching
 from rainband.streams.frames import Batches, table_kind
 from rainband.streams.functions import argument_type, function_of, needs_loop, result_class
 from rainband.streams.hints import KEYED, code_for, no_such_step
-from rainband.streams.keyed import KeyedStream, WindowedStream, no_key
+from rainband.streams.keyed import EarlyWindows, KeyedStream, WindowedStream, no_key
 from rainband.streams.sides import Latest, SideOptions, step_with_side
 from rainband.streams.steps import SOURCE, Address, BatchOptions, Calls, Head, Options, Read, Shape, Step, Write
 from rainband.streams.traits import BRANCHES, CONSUMES, MAPS, PASSES_ON, Order, Traits
@@ -115,11 +115,11 @@ class Stream(Generic[T]):
     @overload
     def filter(self, f: Callable[[T], TypeIs[U]], /, **options: Unpack[Options]) -> Stream[U]: ...
     @overload
-    def filter(self, f: Callable[[T], object], /, **options: Unpack[Options]) -> Stream[T]: ...
+    def filter(self, f: Callable[[T], object] | str, /, **options: Unpack[Options]) -> Stream[T]: ...
     @overload
     def filter(self, f: Callable[[T, S], object], /, *, side: Latest[S], **options: Unpack[Options]) -> Stream[T]: ...
-    def filter(self, f: Callable[..., object], /, **options: Unpack[SideOptions]) -> Stream[Any]:
-        """Keep only the elements for which `f` is true."""
+    def filter(self, f: Any, /, **options: Unpack[SideOptions]) -> Stream[Any]:
+        """Keep only the elements for which `f`, a function or a field name, is true."""
         return self._then("filter", PASSES_ON, f, self.shape, options)
 
     @overload
@@ -198,12 +198,20 @@ class Stream(Generic[T]):
         function = function_of((f, *more) if more else f, "key_by")
         return KeyedStream(self.builder, Step("key_by", self.steps, self.shape, function, traits=PASSES_ON, **options))
 
-    def window(self, kind: Aligned | Sessions | Last, /, lateness_s: Seconds | None = None) -> WindowedStream[None, T]:
+    @overload
+    def window(
+        self, kind: Aligned | Sessions | Last, /, lateness_s: Seconds | None = None, *, early_s: None = None
+    ) -> WindowedStream[None, T]: ...
+    @overload
+    def window(
+        self, kind: Aligned, /, lateness_s: Seconds | None = None, *, early_s: Seconds
+    ) -> EarlyWindows[None]: ...
+    def window(self, kind: Any, /, lateness_s: Seconds | None = None, *, early_s: Seconds | None = None) -> Any:
         """Group all elements into windows of the given `kind`, which wait `lateness_s` for out-of-order elements.
 
-        The results have the key None, and no key column.
+        The results have the key None, and no key column. `early_s` works as in `KeyedStream.window`.
         """
-        return self.key_by(no_key).window(kind, in_seconds(lateness_s))
+        return self.key_by(no_key).window(kind, lateness_s, early_s=early_s)
 
     def enrich(
         self,

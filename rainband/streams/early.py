@@ -1,0 +1,70 @@
+"""Checks what follows a window with `early_s`, whose results for one window replace each other. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from rainband import InvalidTopology, JoinBolt, Sink, WindowedBolt
+from rainband.aggregates import Aggregate
+from rainband.joins.lookup import AsofJoinBolt
+from rainband.patterns import PatternBolt
+from rainband.streams.functions import field_read_by
+from rainband.streams.stages import Stage, has_state
+from rainband.streams.stateful import Aggregating, Lookup
+from rainband.streams.steps import Step, Write
+
+Readers = Mapping[Step, Sequence[Step]]
+COUNTING_BOLTS = (Aggregate, Aggregating, AsofJoinBolt, JoinBolt, Lookup, PatternBolt, WindowedBolt)
+
+
+def follow_results(step: Step, readers: Readers) -> list[Step]:
+    """Return the step and those that get what it emits, up to a `filter("is_final")` or a user's bolt."""
+    steps = [step]
+    for source in steps:  # which grows
+        for reader in () if isinstance(source, Write) else readers[source]:
+            keeps_finals = reader.method == "filter" and field_read_by(reader.function) == "is_final"
+            if reader not in steps and not keeps_finals:
+                steps.append(reader)
+    return steps
+
+
+def check_early_results(readers: Readers, stage_of: Mapping[Step, Stage], components: Sequence[Any]) -> set[str]:
+    """Return the bolts that need a single task, so that no early result overtakes the final one.
+
+    Raises InvalidTopology if early results would be counted, or if a step has asked for another order.
+    """
+    in_order: set[str] = set()
+    for window in readers:
+        if getattr(getattr(window, "bolt", None), "early_s", None) is None or isinstance(window, Write):
+            continue
+        steps = follow_results(window, readers)
+        refuse_counting(steps, components)
+        for step in steps:
+            stage = stage_of.get(step)
+            if stage is None or has_state(stage.first) or stage.split_from is not None:
+                continue
+            if any(map(is_keyed_sink, follow_results(step, readers))):
+                if stage.parallelism not in (None, 1) or not step.ordered:
+                    problem = f"in '{step.label}', an early result of '{window.label}' could arrive after the final one"
+                    fix = "Leave out its parallelism and ordered=False, or use map after key_by, which keeps the order"
+                    raise InvalidTopology(f"{problem}, and replace it in the sink ({step.site})", fix)
+                in_order.add(stage.name)
+    return in_order
+
+
+def is_keyed_sink(step: Step) -> bool:
+    return isinstance(step, Write) and isinstance(step.bolt, Sink) and bool(step.bolt.key)
+
+
+def refuse_counting(steps: Sequence[Step], components: Sequence[Any]) -> None:
+    """`steps` are a window and those that get its early results. `components` were added as classes, or by `sql`."""
+    labels = {step.label for step in steps if not isinstance(step, Write)}
+    consumers = [(step.label, getattr(step, "bolt", None)) for step in steps[1:]]
+    for component in components:
+        if any(each.source in labels and each.stream == "default" for each in component.subscriptions):
+            consumers.append((component.id, component.snapshot.original))
+    for name, bolt in consumers:
+        if isinstance(bolt, COUNTING_BOLTS) or type(bolt).__module__.startswith("rainband.sql."):
+            problem = f"'{name}' would count each early result of the window '{steps[0].label}' as a new element"
+            raise InvalidTopology(f"{problem} ({steps[0].site})", 'Add .filter("is_final") before it, or omit early_s')

@@ -1,0 +1,176 @@
+"""Early results of windows: `early_s`."""
+
+import asyncio
+import operator
+from dataclasses import dataclass
+
+import pytest
+
+from rainband import InvalidTopology, Last, LocalCluster, Sessions, Sink, Sliding, Tumbling
+from rainband.aggregates import Count
+from rainband.sources import PushSource
+from rainband.streams import StreamBuilder, WindowUpdate, run_stream
+
+SLOW = pytest.mark.slow
+SEEN = []
+TABLE = {}
+
+
+@pytest.fixture
+def cluster():
+    SEEN.clear()
+    TABLE.clear()
+    with LocalCluster(virtual_clock=True) as cluster:
+        yield cluster
+        cluster.close(timeout_s=0)
+
+
+class Upserts(Sink):
+    key = ("key", "start")
+
+    def write(self, tups, batch):
+        TABLE.update({(tup["key"], tup["start"]): (tup["value"], tup["is_final"]) for tup in tups})
+
+
+def see(result):
+    SEEN.append(result)
+
+
+def add(total, order):
+    return total + order["cents"]
+
+
+def add_to(amounts, order):
+    amounts.append(order["cents"])
+    return amounts
+
+
+def windows_of(source, kind, early_s=1, parallelism=1):
+    builder = StreamBuilder("sales", {"topology.spout.wait.ms": 200}, parallelism=parallelism)
+    return builder.source(source).key_by("item").window(kind, lateness_s=0, early_s=early_s)
+
+
+def sell(cluster, source, at, cents, item="tea"):
+    source.put({"item": item, "cents": cents, "at": at})
+    cluster.advance(2.5)
+
+
+AGGREGATES = {
+    "count": (lambda windows: windows.count(), len),
+    "mean": (lambda windows: windows.mean("cents"), lambda amounts: sum(amounts) / len(amounts)),
+    "merged": (lambda windows: windows.aggregate(0, add, operator.add), sum),
+    "in place": (lambda windows: windows.aggregate(list, add_to, in_place=True), list),
+    "last": (lambda windows: windows.last("cents"), lambda amounts: amounts[-1]),
+    "collect": (lambda windows: windows.collect().map(lambda result: result._replace(value=len(result.value))), len),
+}
+
+
+@SLOW
+@pytest.mark.parametrize("name", AGGREGATES)
+def test_each_window_that_has_changed_gives_one_early_result_and_ends_with_the_final_one(cluster, name):
+    aggregate, expected = AGGREGATES[name]
+    source = PushSource(event_time="at")
+    results = aggregate(windows_of(source, Sliding(20, every_s=10)))
+    results.map(see)
+    cluster.submit(results.builder.create_topology())
+    for at, cents in [(21, 1), (22, 2), (35, 4)]:
+        sell(cluster, source, at, cents)
+    early = [(10, [1]), (20, [1]), (10, [1, 2]), (20, [1, 2])]
+    wanted = [*[(*each, False) for each in early], (10, [1, 2], True), (20, [1, 2, 4], False), (30, [4], False)]
+    assert SEEN == [WindowUpdate("tea", expected(amounts), at, at + 20, final) for at, amounts, final in wanted]
+
+
+@SLOW
+@pytest.mark.parametrize("name", ["count", "merged"])
+def test_a_deploy_adds_early_results_to_open_windows(cluster, name):
+    aggregate, expected = AGGREGATES[name]
+    source = PushSource(event_time="at")
+    for early_s in (None, 1):
+        results = aggregate(windows_of(source, Sliding(20, every_s=10), early_s))
+        results.map(see)
+        cluster.submit(results.builder.create_topology(), replace=bool(early_s))
+        cluster.advance(2)
+        sell(cluster, source, 21, 5)
+    assert [(result.start, result.value) for result in SEEN] == [
+        (start, expected(amounts)) for amounts in ([5], [5, 5]) for start in (10, 20)
+    ]
+
+
+async def delay_early(result):
+    await asyncio.sleep(0 if result.is_final else 5)
+    return result
+
+
+@SLOW
+def test_a_sink_with_a_key_ends_with_the_final_result(cluster):
+    source = PushSource(event_time="at")
+    totals = windows_of(source, Tumbling(10), parallelism=3).sum("cents")
+    totals.map(delay_early).write(Upserts())
+    running = cluster.submit(totals.builder.create_topology())
+    for at in (1, 2, 11):
+        sell(cluster, source, at, 100)
+    source.end()
+    running.wait_drained(60)
+    assert TABLE == {("tea", 0): (200, True), ("tea", 10): (100, True)}
+
+
+@dataclass
+class Total:
+    cents: int
+
+
+def keyed(results):
+    return results.map(lambda result: result).key_by("key")
+
+
+@pytest.mark.parametrize(
+    "step",
+    [
+        lambda results: keyed(results).sum("value", name="later"),
+        lambda results: results.window(Tumbling(60), lateness_s=0).collect(name="later"),
+        lambda results: keyed(results).join(keyed(results), (0, 1), 0, name="later"),
+        lambda results: keyed(results).debounce(1).asof_join(keyed(results), 0, name="later"),
+        lambda results: results.builder.stream("count").key_by("key").count(name="later"),
+        lambda results: results.builder.set_bolt("later", Count()).fields_grouping("count", ["key"]),
+        lambda results: results.to("later", Count(), key=["key"]),
+        pytest.param(
+            lambda results: results.builder.sql("SELECT sum(cents) FROM t", name="later", t=results.map(Total)),
+            marks=SLOW,
+        ),
+    ],
+)
+def test_a_step_that_would_count_early_results_is_refused(step):
+    results = windows_of([], Tumbling(10)).count()
+    step(results)
+    with pytest.raises(InvalidTopology, match=r"'later.*' would count each early result of the window 'count'"):
+        results.builder.create_topology()
+
+
+def test_final_results_can_be_aggregated_and_a_window_without_a_key_has_no_such_column():
+    counts = StreamBuilder("counts").source([1, 2, 11], event_time=float).window(Tumbling(10), 0, early_s=1).count()
+    assert run_stream(counts) == [(None, 2, 0, 10, True), (None, 1, 10, 20, True)]
+    assert counts.shape.fields == ("value", "start", "end", "is_final")
+    totals = counts.filter("is_final").window(Tumbling(60), lateness_s=0).sum("value")
+    assert run_stream(totals) == [(None, 3, 0, 60)]
+
+
+@pytest.mark.parametrize("options", [{"parallelism": 2}, {"ordered": False}])
+def test_a_step_that_would_reorder_the_results_for_a_sink_with_a_key_is_refused(options):
+    results = windows_of([], Tumbling(10)).count()
+    results.map(delay_early, **options).write(Upserts())
+    with pytest.raises(InvalidTopology, match="could arrive after the final one"):
+        results.builder.create_topology()
+
+
+@pytest.mark.parametrize(
+    ("kind", "early_s", "problem"),
+    [
+        (Sessions(gap_s=5), 1, "not known until it closes"),
+        (Last(5), 1, "not known until it closes"),
+        (Tumbling(5), 0, "Pass a positive number of seconds"),
+        (Tumbling(5), 1, r"top\(\) has no early results"),
+    ],
+)
+def test_mistakes(kind, early_s, problem):
+    with pytest.raises(InvalidTopology, match=problem):
+        windows_of([], kind, early_s).top(1)
