@@ -108,14 +108,17 @@ class FirstErrors:
 
     def advise(self, statistics: Statistics) -> None:
         """Report, once each, the options that settle why many rows wait or were dead-lettered."""
-        from rainband.metrics.retry_advice import for_dead_letters
+        from rainband.metrics.retry_advice import after_error, for_dead_letters
 
         for name, component in statistics.components.items():
             is_waiting = component.outage or component.held_up  # ordinary retries end by themselves
-            for advice in (component.advice if is_waiting else "", for_dead_letters(component)):
+            for error, advice in (
+                (component.retry_error, component.advice if is_waiting else ""),
+                (component.dead_letter_error, for_dead_letters(component, statistics)),
+            ):
                 if advice and (line := f"{name}: {advice}") not in self.advised:
                     self.advised.add(line)
-                    self.report(line)
+                    self.report(f"{name}: {after_error(error, advice)}")
 
     def tasks_that_noticed(self, notice: ErrorRecord) -> set[int]:
         return {one.task for one in self.notices if (one.component, one.error) == (notice.component, notice.error)}

@@ -72,11 +72,11 @@ def with_health(
             findings.append(obstacle)
         if component.held_up and not component.outage:
             text = sentence(f"`{name}` is delayed: {component.held_up}")
-            findings.append(degraded("held_up", text, component.advice, name))
+            findings.append(degraded("held_up", text, advice_on_retries(component), name))
         if component.degraded:
             text = sentence(f"`{name}` is degraded: {component.degraded}")
             findings.append(degraded("reported", text, see("errors", now.name, name), name))
-        findings += given_up(now.name, component, lately.of(name))
+        findings += given_up(now, component, lately.of(name))
     if not any(found.kind == "dead_letters" for found in findings):
         findings += given_up_before(now, lately)
     if write_error:
@@ -275,11 +275,16 @@ def obstacle_of(now: Statistics, component: ComponentStatistics, trend: Trend, t
     return None
 
 
+def advice_on_retries(component: ComponentStatistics) -> str:
+    """For a finding that, unlike that of an outage, does not quote the error itself."""
+    return retry_advice.after_error(component.retry_error, component.advice)
+
+
 def failures_of(now: Statistics, component: ComponentStatistics, trend: Trend) -> Finding | None:
     """Tuples that fail, or wait for another try."""
     name, failed_per_s, is_spout = component.component, component.failed_per_s, component.kind == "spout"
     kind = "trees_fail" if is_spout else "tuples_fail"
-    cure = see("errors", now.name, *([] if is_spout else [name]), advice=component.advice)
+    cure = see("errors", now.name, *([] if is_spout else [name]), advice=advice_on_retries(component))
     rows_per_s = component.emitted_per_s if is_spout else component.executed_per_s
     if failed_per_s >= max(FAILS_MIN, SOME_FAIL * rows_per_s):
         part = failed_per_s / max(failed_per_s, rows_per_s)
@@ -292,13 +297,15 @@ def failures_of(now: Statistics, component: ComponentStatistics, trend: Trend) -
     return None
 
 
-def given_up(topology: str, component: ComponentStatistics, trend: Trend) -> Iterator[Finding]:
+def given_up(now: Statistics, component: ComponentStatistics, trend: Trend) -> Iterator[Finding]:
     """The dead letters, gaps and late rows of the last minute."""
+    topology = now.name
     name = component.component
     most = max(MANY_ROWS, FAILS * (trend.emitted if component.kind == "spout" else trend.executed))
     if trend.dead_letters:
         text = f"`{name}` has dead-lettered {rows(trend.dead_letters)} in the last minute."
-        cure = see("dead-letters", topology, advice=retry_advice.for_dead_letters(component))
+        advice = retry_advice.after_error(component.dead_letter_error, retry_advice.for_dead_letters(component, now))
+        cure = see("dead-letters", topology, advice=advice)
         verdict = Verdict.FAILING if trend.dead_letters >= most else Verdict.DEGRADED
         yield Finding.of(verdict, "dead_letters", text, cure, name, rows=trend.dead_letters)
     if trend.gaps and component.kind == "spout":

@@ -4,26 +4,43 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from rainband.records.statistics import ComponentStatistics
+from rainband.error_kinds import FUNCTION_NETWORK_ERRORS
+from rainband.records.statistics import ComponentStatistics, Statistics
 
 MANY_LETTERS = 10
 OUTAGE_ADVICE = "Check the services that it needs. Rows are retried, and none is dead-lettered for an hour"
+RAISE_RETRY_LATER = (
+    "A Python function has raised network errors, for which SQL dead-letters the row. To make rows wait instead, "
+    "catch them in the function and raise RetryLater."
+)
 
 
 def for_waiting_rows(errors: Sequence[str]) -> str:
-    """`errors` are names of exception classes. Returns '' if there are none."""
+    """`errors` are entries of `gives_up_on`, as Python source. Returns '' if there are none."""
     return f"If the failing rows are bad, set gives_up_on={_as_tuple(errors)} on the bolt or step." if errors else ""
 
 
-def for_dead_letters(component: ComponentStatistics) -> str:
-    """Returns '' unless many rows were dead-lettered for errors that the user has not listed."""
-    if component.dead_letters < MANY_LETTERS or not component.dead_letter_errors or component.is_sql:
+def for_dead_letters(component: ComponentStatistics, now: Statistics) -> str:
+    """Returns '' unless many rows were dead-lettered for errors that the user has not listed, or a function in SQL
+    has had network errors. After a join, another component of the query dead-letters those rows.
+    """
+    if component.is_sql:
+        has_network_errors = any(FUNCTION_NETWORK_ERRORS in other.counters for other in now.components.values())
+        return RAISE_RETRY_LATER if has_network_errors else ""
+    if component.dead_letters < MANY_LETTERS:
         return ""
-    errors = _as_tuple(component.dead_letter_errors)
-    advice = f"If an outage caused the dead letters, set waits_out={errors} on the bolt or step."
-    if component.bad_row_errors:
-        advice += f" If the rows are bad, gives_up_on={_as_tuple(component.bad_row_errors)} skips their retries."
-    return advice
+    advice = []
+    if errors := component.suggested_gives_up_on:
+        advice.append(f"If the rows are bad, gives_up_on={_as_tuple(errors)} on the bolt or step skips their retries.")
+    if errors := component.suggested_waits_out:
+        advice.append(f"If an outage caused the dead letters, set waits_out={_as_tuple(errors)} on the bolt or step.")
+    return " ".join(advice)
+
+
+def after_error(error: str, advice: str) -> str:
+    """The advice, led by the text of the error that it is about, if that is known."""
+    text = error.replace("`", "'").rstrip(". ")  # the web UI shows what is between backticks as code
+    return f"{text}. {advice}".strip() if text else advice
 
 
 def _as_tuple(names: Sequence[str]) -> str:

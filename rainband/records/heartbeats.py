@@ -215,6 +215,14 @@ class TaskCount(Record, frozen=True):
         tuple[str, ...], measures.Custom("The `dead_letter_errors` that may indicate a bad row", merge_with=unite)
     ] = ()
     calls_in_flight: Annotated[int, measures.Level("Async or blocking calls that have not returned yet")] = 0
+    suggested_gives_up_on: Annotated[
+        tuple[str, ...], measures.Custom("What is safe to list in `gives_up_on`, as Python source", merge_with=unite)
+    ] = ()
+    suggested_waits_out: Annotated[
+        tuple[str, ...], measures.Custom("What is safe to list in `waits_out`, as Python source", merge_with=unite)
+    ] = ()
+    dead_letter_error: Annotated[str, measures.Text("The error of the last row that used up its retries")] = ""
+    retry_error: Annotated[str, measures.Text("The error of the oldest row that is waiting for a retry")] = ""
 
 
 TASK_MEASURES = collect_measures(TaskCount)

@@ -248,6 +248,10 @@ class ComponentStatistics(Record, frozen=True):
     slow_state: str = ""
     bad_row_errors: tuple[str, ...] = ()
     calls_in_flight: int = 0
+    suggested_gives_up_on: tuple[str, ...] = ()
+    suggested_waits_out: tuple[str, ...] = ()
+    dead_letter_error: str = ""
+    retry_error: str = ""
 
 
 check_exports(TASK_MEASURES, "task", TaskStatistics)

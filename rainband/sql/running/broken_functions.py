@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import replace
 from functools import wraps
 
+from rainband.error_kinds import is_network
 from rainband.sql.database import Function
 from rainband.sql.running.refused_calls import RefusedCalls
 
@@ -22,10 +24,16 @@ class FunctionWatch:
     behind them for ever. Then errors about values do not count.
     """
 
-    def __init__(self, function: Function, gets_interim_rows: bool = False) -> None:
+    def __init__(
+        self,
+        function: Function,
+        gets_interim_rows: bool = False,
+        on_network_errors: Callable[[int], None] = lambda rows: None,
+    ) -> None:
         self.has_returned = False
         self.error: Exception | None = None
         self.raises = self.rows = 0
+        self.on_network_errors = on_network_errors
         self.calls = calls = RefusedCalls(function.call)
 
         @wraps(function.call)
@@ -61,3 +69,5 @@ class FunctionWatch:
         self.rows += own
         if own and self.outage and self.error is not None:
             raise self.error
+        if own and self.error is not None and is_network(self.error):
+            self.on_network_errors(own)

@@ -9,14 +9,21 @@ from rainband.records.heartbeats import TaskCount
 from rainband.worker.failures.outage import OUTAGE_ROWS
 from rainband.worker.tasks.local_task import LocalBolt
 
-RECONNECT = "If a connection has broken, reopen it in after_failure(error) of the bolt or step."
+RECONNECT = (
+    "If a connection has broken, reopen it in after_failure(error) of the bolt or step, and list the errors that need "
+    "this in after_failure_on."
+)
+LIST_ERRORS = "If after_failure must run after each error, as a rollback must, list these errors in after_failure_on."
 # A closed connection may raise anything, even a ValueError. But usually such an error has another cause.
 MAYBE_RECONNECT = f"First check the error for a bug or bad data. {RECONNECT}"
 
 
 def with_reconnect_advice(count: TaskCount, bolt: LocalBolt) -> TaskCount:
-    """Add the advice if the task is in an outage, and runs user code that has no such hook."""
-    if bolt.recovery is not None or count.refused or bolt.context.metrics.outage or not runs_user_code(bolt):
+    """Add the advice if the task is in an outage, and runs user code that has no such hook, or no list for it."""
+    recovery = bolt.recovery
+    if recovery is not None and recovery.has_unlisted_hook and not recovery.outage and not count.refused:
+        return replace(count, advice=f"{count.advice} {LIST_ERRORS}".strip())
+    if recovery is not None or count.refused or bolt.context.metrics.outage or not runs_user_code(bolt):
         return count
     retries = bolt.runner.status().retries
     # With only a few keys, too few rows fail to count as an outage.

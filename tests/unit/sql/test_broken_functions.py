@@ -1,12 +1,17 @@
 """A function that always raises stops the line, and bad rows do not."""
 
+from types import SimpleNamespace
+
 import pyarrow as pa
 import pytest
 
 from kit.queries import cluster_to_kill_in, outcome, run, table, topology_of, written
+from rainband import RetryLater
 from rainband.sql.database import Function, connect
 from rainband.sql.running.broken_functions import FunctionWatch
 from rainband.sql.running.steps import SAMPLE_ROWS, Step, as_rows
+
+SERVICE = SimpleNamespace()
 
 
 def failing_below(least):
@@ -56,3 +61,21 @@ def test_a_broken_function_is_not_tried_on_every_row_of_a_large_batch():
     with pytest.raises(NameError):
         step.compute(pa.table({"id": range(5000)}), as_rows)
     assert len(seen) == SAMPLE_ROWS
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("error", "lost"), [(ConnectionRefusedError, 19), (KeyError, 19), (RetryLater, 0)])
+def test_health_suggests_retry_later_for_network_errors(tmp_path, error, lost):
+    def checked(number: int) -> int:
+        if number > 0 and SERVICE.is_down:
+            raise error
+        return number
+
+    SERVICE.is_down = True
+    with cluster_to_kill_in() as cluster:
+        running = cluster.submit(topology_of(script(tmp_path, follow=True), functions=[checked]))
+        cluster.advance(4)
+        assert ("raise RetryLater" in str(running.statistics().health)) is (error is ConnectionRefusedError)
+        SERVICE.is_down = False
+        cluster.advance(8)
+        assert len(written()) == 20 - lost

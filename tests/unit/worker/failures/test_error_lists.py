@@ -200,11 +200,11 @@ def test_deploying_the_advised_line_ends_the_wait(cluster):
     assert "KeyError" not in cures(running)
 
 
-def test_many_dead_letters_bring_the_line_that_would_have_kept_them(cluster):
+def test_many_dead_letters_bring_the_line_that_skips_their_retries(cluster):
     WORLD.fault = lambda n: n > 0 and TypeError("no price")
     running = cluster.submit(counted(max_retries=0))
     assert running.wait_drained(30).dead_letters == 11
-    assert "waits_out=(TypeError,)" in cures(running)
+    assert "waits_out" not in cures(running)
     assert "gives_up_on=(TypeError,)" in cures(running)
 
 
