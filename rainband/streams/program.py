@@ -49,7 +49,7 @@ class Node:
     """A step, and all that takes its results. Without a function it passes elements on.
 
     `error_lists` are its `gives_up_on` and `waits_out`, unless those of its bolt apply. `after_failure` has the hooks
-    for the errors of its function.
+    for the errors of its function, and `timeout_s` is its `call_timeout_s`.
     """
 
     method: str
@@ -58,6 +58,7 @@ class Node:
     after: list[Node | Outlet] = field(default_factory=list)
     error_lists: tuple[Errors, Errors] | None = None
     after_failure: tuple[Hook, ...] = ()
+    timeout_s: float | None = None
 
 
 @dataclass

@@ -10,12 +10,15 @@ from typing import Any
 from rainband import RetryLater, TopologyContext, Tuple
 from rainband.streams.program import Node
 from rainband.tables.answers import KeptAnswers
+from rainband.topology.call_timeouts import await_within
 
 TUPLES_MAX = 4096
 
 
-async def awaited(result: Awaitable[Any] | Any) -> Any:
-    """The result of a function, whether it is plain, async, or an async generator."""
+async def awaited(result: Awaitable[Any] | Any, timeout_s: float | None = None) -> Any:
+    """The result of a function, whether it is plain, async, or an async generator. Raises TimeoutError."""
+    if timeout_s is not None:
+        return await await_within(timeout_s, awaited(result))
     if inspect.isasyncgen(result):
         return [item async for item in result]
     return await result if inspect.isawaitable(result) else result

@@ -184,13 +184,13 @@ class AsyncSideSteps(ManySideSteps, operator=AsyncOperator):
         if self.method == "map_batches":
             parts = [tups]
             for part in parts:
-                parts += self.push_results(part, await awaited(self.call(part)))
+                parts += self.push_results(part, await awaited(self.call(part), self.step_timeout_s))
             return
         room = asyncio.Semaphore(self.max_in_flight)
 
         async def result_of(element: Any) -> Any:
             async with room:
-                return await awaited(self.apply(element))
+                return await awaited(self.apply(element), self.step_timeout_s)
 
         elements = [self.chain.read(tup) for tup in tups]
         results = await asyncio.gather(*map(result_of, elements), return_exceptions=True)

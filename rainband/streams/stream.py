@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, Generic, NoReturn, ParamSpec
 
 from rainband import Bolt, InvalidTopology, Last, MailboxBolt, Sessions, Sink, StatefulBolt, Tuple
 from rainband.durations import Seconds, in_seconds
+from rainband.error_kinds import Errors
 from rainband.sinks import PrintSink
 from rainband.streams.bolts import AsyncBatchSteps, BatchSteps
 from rainband.streams.elements import Joined, fields_of
@@ -53,7 +54,8 @@ class Stream(Generic[T]):
     `cost(element)`. `keep_answers` is a directory in which up to `keep_mb` of results are cached for replays.
     `gives_up_on`, `waits_out`, `max_retries`, `retry_delay_s` and `retry_delay_max_s` work as for a Bolt. `ordered`,
     `cpu`, `memory_mb` and `resources` work as in `set_bolt`. `after_failure(error)`, as an option or as a method of the
-    callable object, runs after the step has raised, for example to reconnect: see `Bolt.after_failure`.
+    callable object, runs after the step has raised, for example to reconnect: see `Bolt.after_failure`, and
+    `after_failure_on` there. `call_timeout_s` cancels a call of an async function, which then fails with TimeoutError.
     """
 
     def __init__(self, builder: StreamBuilder, *steps: Step) -> None:
@@ -258,12 +260,15 @@ class Stream(Generic[T]):
         memory_mb: float | None = None,
         resources: Mapping[str, float] | None = None,
         after_failure: Callable[[Exception], object] | None = None,
+        after_failure_on: Errors | None = None,
+        call_timeout_s: Seconds | None = None,
     ) -> None:
         """Write each element to `sink` as a row. The keys of a dict, or the fields of a model or Tuple, become columns.
 
         Any other element is written to the column `value`. `fields` selects columns, or names the items of plain
         tuples. `delivery` sets `topology.sink.delivery` for this sink. Without `name`, the sink is named after its
         destination. `parallelism`, `cpu`, `memory_mb` and `resources` work as in `set_bolt`.
+        `after_failure`, `after_failure_on` and `call_timeout_s` work as for a Bolt.
 
         >>> builder = StreamBuilder("shop")
         >>> builder.source(["tea"]).map(lambda item: {"item": item, "letters": len(item)}).write(PrintSink())
@@ -277,8 +282,8 @@ class Stream(Generic[T]):
             raise InvalidTopology(f"write() was given fields={fields!r:.80}", f"Write fields=[{fields!r:.80}]")
         name = name or self.builder.name_of_sink(sink, tuple(fields) or self.shape.fields)
         options = {"parallelism": parallelism, "cpu": cpu, "memory_mb": memory_mb, "resources": resources}
-        more = {"takes_columns": True, "after_failure": after_failure}
-        self._write(name, sink, fields, (), delivery, {**options, **more})
+        calls = {"after_failure": after_failure, "after_failure_on": after_failure_on, "call_timeout_s": call_timeout_s}
+        self._write(name, sink, fields, (), delivery, {**options, **calls, "takes_columns": True})
 
     def to(
         self,

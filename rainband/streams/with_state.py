@@ -51,7 +51,8 @@ class AsyncMapWithState(AsyncSteps, MapWithState, operator=AsyncByKeyOperator):
     async def execute(self, tup: Tuple) -> None:
         state, element = self.state, self.chain.read(tup)
         try:
-            returned = await awaited(self.function(self.start() if state is None else state, element))
+            call = self.function(self.start() if state is None else state, element)
+            returned = await awaited(call, self.step_timeout_s)
         except Exception as error:
             note_function(error, self.function, "map_with_state")
             raise

@@ -11,12 +11,14 @@ from typing import Any, TypedDict, Unpack
 
 from rainband import Operator, StatefulBolt, TopologyContext, Tuple, UsageError
 from rainband.durations import Seconds, in_seconds
+from rainband.error_kinds import Errors
 from rainband.tables.answers import ANSWERS_MB, KeptAnswers
 from rainband.tables.asking import Asker
 from rainband.tables.cache import CACHE_ROWS, CACHE_S, Cache, check_limits
 from rainband.tables.contract import ServerTable, TableUnavailable
 from rainband.tables.fixed import fixed_like
 from rainband.tables.functions import FunctionTable
+from rainband.topology.call_timeouts import call_timeout_of
 from rainband.topology.failure_hooks import Hook, errors_of, hook_methods, only_after
 from rainband.topology.limits import CallLimits, Cost, Rate
 from rainband.topology.retry_policy import RetryPolicy
@@ -140,7 +142,7 @@ class EnrichBolt(StatefulBolt, operator=EnrichOperator):
 
     outputs: Any = ("key", "left", "right")
     blocking = True
-    waits_out: tuple[type[Exception], ...] = (TableUnavailable,)
+    waits_out: Errors = (TableUnavailable,)
     _always_waits_out = (TableUnavailable,)  # also if the user lists other errors
     _keeps_rows = False
     table: Any = None
@@ -187,7 +189,7 @@ class EnrichBolt(StatefulBolt, operator=EnrichOperator):
         if isinstance(table, ServerTable):
             self._table: Any = copy(table)
         else:
-            self._table = FunctionTable(table, RetryPolicy.of(self), self._call_table)
+            self._table = FunctionTable(table, RetryPolicy.of(self), self._call_table, call_timeout_of(self))
         self._table.prepare(context)
         if self._answers is not None:
             self._answers.open(context)

@@ -28,6 +28,7 @@ class OpenCalls:
         self.returned_at = 0.0
         self.longest_call_s: float | None = None
         self.end_with_ack = end_with_ack  # so they also last while the bolt only keeps the tuple
+        self.are_timed = False  # `call_timeout_s` ends them, so their trees need no timeout
 
     def add(self, call: OffLoopCall, now: float) -> None:
         if not self.open:

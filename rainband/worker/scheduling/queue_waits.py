@@ -5,7 +5,8 @@ any other task, it restarts the timeouts of
 
 - the tuples that have arrived, or whose call has begun, since the last check;
 - all queued tuples, if the queue has moved since then, or if back-pressure holds the task;
-- the tuples of open calls, if an older call of their bolt has returned since then, as in a pool or a server.
+- the tuples of open calls, if an older call of their bolt has returned since then, as in a pool or a server;
+- the tuples of open calls and those behind them, if the bolt has a `call_timeout_s`.
 
 So a forgotten tuple, a call that hangs and the tuples behind that call still time out.
 """
@@ -75,7 +76,7 @@ class QueueWaits:
             for call in bolt.calls.open if bolt.calls is not None else ():
                 if call.began is None:
                     queued += call.tups
-                elif call.start > returned_start:
+                elif call.start > returned_start or (bolt.calls is not None and bolt.calls.are_timed):
                     advanced.add(bolt)  # its input waits for these calls
                     yield from call.tups
                 elif call.began >= self.checked_at:

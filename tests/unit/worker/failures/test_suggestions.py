@@ -97,7 +97,8 @@ def test_following_the_advice_loses_no_good_row_in_an_outage(bad_row, outage, te
 
     advice = run(fault)
     assert advice.startswith(text)
-    options = {name: eval(errors) for name, errors in re.findall(r"(gives_up_on|waits_out)=(\(.*?\))", advice)}
+    advised = re.findall(r"(gives_up_on|waits_out)=(\(.*?\))", advice)
+    options = {name: eval(errors) for name, errors in advised}  # noqa: S307
     assert list(options) == ["gives_up_on"]
     run(fault, outage, **options)
     assert sorted(WORLD.written) == [n for n in range(120) if n % 10 != 7]
@@ -130,6 +131,7 @@ def test_the_error_in_the_advice_is_masked():
     assert advice.startswith("KeyError: ***. ")
 
 
+@pytest.mark.slow
 def test_the_advice_names_after_failure_on():
     def fault(n):
         return ConnectionResetError()
