@@ -95,3 +95,25 @@ def test_rows_follow_the_wall_clock_again_once_it_has_caught_up():
         clock.advance(60)
         times.append(emit_clock.read(900.0 + clock.now(), clock.now()))
     assert times == [1000, 1060, 1090, 1120, 1150, 1200]
+
+
+@pytest.mark.slow
+def test_a_deploy_keeps_every_task_ahead_of_the_restored_watermark(monkeypatch):
+    offset_s = 10_000.0
+    monkeypatch.setattr(VirtualClock, "wall", lambda clock: clock.time + offset_s)
+    builder = TopologyBuilder("t", config={"topology.spout.wait.ms": 100, "topology.workers": 2})
+    builder.set_spout("rows", Fed(), parallelism=2)
+    builder.set_bolt("count", Count()).global_grouping("rows")
+    with LocalCluster(virtual_clock=True) as cluster:
+        running = cluster.submit(builder.create_topology())
+        cluster.advance(1)
+        running.instances("rows")[0].rows.append([0])
+        cluster.advance(5)
+        offset_s -= 3600
+        running = cluster.submit(builder.create_topology(), replace=True)
+        cluster.advance(1)
+        for number, spout in enumerate(running.instances("rows")):
+            spout.rows.append([number])
+        cluster.advance(2)
+        statistics = running.statistics()
+        assert (statistics.executed, statistics.late) == (2, 0)
