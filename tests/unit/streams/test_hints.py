@@ -39,11 +39,28 @@ def test_the_code_of_a_hint_runs(names, capsys):
 
 
 @pytest.mark.parametrize(
+    ("name", "elements", "expected"),
+    [
+        ("flatten", [["tea", "jam"], ["tea"]], ["tea", "jam", "tea"]),
+        ("distinct", [{"item": "tea", "n": n} for n in (1, 2, 1)], [{"item": "tea", "n": n} for n in (1, 2)]),
+        ("count_window", [{"item": "tea"}, {"item": "jam"}], [("jam", 1, 0, 60), ("tea", 1, 0, 60)]),
+    ],
+)
+def test_a_hint_gives_the_results_of_the_other_library(name, elements, expected):
+    stream = StreamBuilder("shop").source(elements, event_time=lambda _: 0)
+    results = run_stream(eval(hints.code_for(name), {"stream": stream, "Tumbling": Tumbling}))  # noqa: S307
+    assert sorted(results, key=repr) == sorted(expected, key=repr)
+
+
+@pytest.mark.parametrize(
     ("mistake", "hint"),
     [
         (lambda stream: stream.flatMap, "Write flat_map"),
         (lambda stream: stream.groupBy, 'stream.key_by("item")'),
         (lambda stream: stream.count, 'Call key_by first, as in stream.key_by("item").count'),
+        (lambda stream: stream.window(Tumbling(1)).current, "No step gives the same results"),
+        (lambda stream: stream.key_by("item").count_final, "No step gives the same results"),
+        (lambda stream: stream.key_by("item").collect, "No step gives the same results"),
         (lambda stream: stream.fliter, "Did you mean filter?"),
         (lambda stream: stream.key_by("item").stateful_map, "map_with_state(lambda state"),
         (lambda stream: stream.key_by("item").filter, "before key_by, or after values()"),
