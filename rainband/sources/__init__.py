@@ -42,6 +42,7 @@ from rainband.sources.postgres.spout import PostgresChanges
 from rainband.sources.push import PushSource
 from rainband.sources.rabbit import RabbitSpout
 from rainband.sources.redis import RedisStreamSpout
+from rainband.sources.schedule import ScheduleSpout
 from rainband.sources.spout import SourceSpout
 from rainband.sources.sql import SqlSpout
 from rainband.sources.webhook.spout import WebhookSpout
@@ -49,6 +50,6 @@ from rainband.sources.webhook.spout import WebhookSpout
 __all__ = [
     "Block", "Deletions", "FileSpout", "GeneratedSpout", "IterableSpout", "KafkaSpout", "KinesisSpout", "MongoChanges",
     "MqttSpout", "MySqlChanges", "NatsSpout", "PostgresChanges", "PushSource", "RabbitSpout", "Reader",
-    "RedisStreamSpout", "SocketSpout", "Source", "SourceContext", "SourceSpout", "SqlSpout", "SseSpout", "Wakeup",
-    "WebSocketSpout", "WebhookSpout",
+    "RedisStreamSpout", "ScheduleSpout", "SocketSpout", "Source", "SourceContext", "SourceSpout", "SqlSpout",
+    "SseSpout", "Wakeup", "WebSocketSpout", "WebhookSpout",
 ]  # fmt: skip

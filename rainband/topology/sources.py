@@ -18,6 +18,7 @@ from rainband.topology.declared import DeclaredComponent
 from rainband.topology.event_times import field_of, seconds_of
 from rainband.topology.inspection import REPORTS_ONLY
 from rainband.topology.row_times import event_time_of
+from rainband.topology.stateful import is_schedule
 from rainband.topology.streams import DEFAULT, Outputs
 
 
@@ -26,6 +27,8 @@ class FixedRows(Spout):
 
     `allowed` says how many more rows it may emit for now, or None for all.
     """
+
+    _is_schedule = False
 
     def __init__(self, rows: list[tuple[str, tuple[object, ...]]], outputs: Outputs) -> None:
         self.rows = rows
@@ -71,6 +74,7 @@ def fixed_rows(spout: DeclaredComponent, rows: Sequence[object] | Mapping[str, A
         reliable.retry_delay_s = original.retry_delay_s
         reliable.retry_delay_max_s = original.retry_delay_max_s
     source.event_time = event_time
+    source._is_schedule = is_schedule(original)
     taken, problem = snapshot.take_snapshot(source)
     if taken is None:
         raise InvalidTopology(f"sources[{spout.id!r}]: {problem}")

@@ -48,6 +48,13 @@ def sources_above(plan: Plan, inputs: Iterable[InputPlan]) -> set[str]:
     return found
 
 
+def follows_schedules(plan: Plan, name: str) -> bool:
+    """Whether the event time of a component comes only from schedules."""
+    above = [plan.components[other] for other in {name, *sources_above(plan, plan.components[name].inputs)}]
+    spouts = [component for component in above if component.kind == "spout"]
+    return bool(spouts) and all(spout.is_schedule for spout in spouts)
+
+
 class WatermarkExchange:
     """The watermarks of one topology, as known to one worker. `here` is the address of this worker.
 
@@ -99,8 +106,12 @@ class WatermarkExchange:
         self.relay: Relay | None = None
 
     def add_watermark(self, plan: Plan, name: str, above: set[str], lateness_s: float) -> list[str]:
-        """Add a watermark that follows the sources of time among `above`. Returns its spouts."""
+        """Add a watermark that follows the sources of time among `above`. Returns its spouts.
+
+        Schedules count only if there is no other source, whose state they would otherwise keep or expire.
+        """
         sources = [source for source in plan.time_sources if source in above]
+        sources = [source for source in sources if not follows_schedules(plan, source)] or sources
         spouts = [source for source in sources if plan.components[source].kind == "spout"]
         bolts = [source for source in sources if plan.components[source].kind != "spout"]
         self.bolts[name] = BoltProgress(spouts, [*bolts, RESTORED], lateness_s)

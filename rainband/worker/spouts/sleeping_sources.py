@@ -20,7 +20,7 @@ def results_wait(plan: Plan) -> bool:
 
 class SleepingSources:
     """Without `may_sleep`, all sources are polled as other spouts are. That is for a virtual clock, which would run
-    on while a server sends.
+    on while a server sends. A schedule waits only for the clock, so it always sleeps.
     """
 
     def __init__(self, spouts: Mapping[int, LocalSpout], wake_loop: Callable[[], None], may_sleep: bool) -> None:
@@ -35,7 +35,8 @@ class SleepingSources:
         self.sleeps = []
         for spout in self.spouts.values():
             # With `topology.spout.wait.ms` at 0, the user wants no pause at all.
-            if self.may_sleep and spout.feed is not None and spout.runner.wait_s > 0.0:
+            may_sleep = self.may_sleep or spout.context.plan.components[spout.component].is_schedule
+            if may_sleep and spout.feed is not None and spout.runner.wait_s > 0.0:
                 sleep = spout.runner.sleep
                 if sleep is None:
                     gather_s = max(GATHER_S, spout.runner.wait_s)
