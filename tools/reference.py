@@ -58,7 +58,9 @@ UNEXPORTED = {
     "testing": ["rainband.local.recording:RecordedEvent"],
     "records": [f"rainband.records.{module}:{name}" for module, names in RECORDS.items() for name in names.split()],
     "streams": [
+        "rainband.streams.builder:SourceOptions",
         "rainband.streams.enriching:EnrichOptions",
+        "rainband.streams.keyed:EarlyWindows",
         "rainband.streams.sides:SideOptions",
         *[f"rainband.streams.steps:{name}" for name in ("Calls", "KeyedCalls", "KeyedOptions", "Placement", "Updates")],
         *[f"rainband.streams.steps:{name}" for name in ("Options", "Resources", "Retries")],
@@ -93,6 +95,7 @@ ALIASES = {
     "Address": ("streams.steps", "A component and one of its streams."),
     "Condition": ("patterns.pattern", "A function of an element, and optionally of the partial match."),
     "Cost": ("topology.limits", "A function that returns how much of each rate a call uses."),
+    "Dated": ("streams.builder", "An event time: a field, an `EventTime`, or a function of the element."),
     "Decoded": ("formats.fields", "A record's row, the error for which it is dead-lettered, or None to skip it."),
     "Found": ("tables.contract", "Pairs of a key and one of its rows as a dict, or the error for that key."),
     "Functions": ("sql.query", "Python functions that a query may call."),

@@ -48,6 +48,8 @@ BUFFER = "topology.executor.receive.buffer.size"
 
 
 class SourceOptions(Resources, total=False):
+    """The `name` and `parallelism` of a source's spout."""
+
     name: str
     parallelism: int
 
