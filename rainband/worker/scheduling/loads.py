@@ -22,7 +22,7 @@ from rainband.messaging.frames import LOAD
 from rainband.topology.plan import Plan
 from rainband.worker.bolts.task import BoltTask
 from rainband.worker.flow.targets import Edge, Target
-from rainband.worker.scheduling.locality import ShuffledStream
+from rainband.worker.scheduling.locality import HERE, ShuffledStream
 
 LOOK_S: Final = 0.04
 TOLERATED_S: Final = 0.025  # of work in a queue, beyond twice the shortest
@@ -32,7 +32,7 @@ RECOVERY: Final = 1.15  # of a share, at each look. A jump would flood a slow ta
 SHARE_MIN: Final = 1e-4
 
 Loads = dict[int, tuple[float, float]]  # (queue_s, cost_s) by task
-Rates = dict[int, float]  # tuples per second, by the number of a ShuffledStream
+Rates = dict[int, float]  # tuples per second, by the number of a ShuffledStream. Also by ~number if it is saturated
 encode: Final = msgspec.msgpack.Encoder().encode
 decode: Final = msgspec.msgpack.Decoder(tuple[Loads, Rates]).decode
 
@@ -148,6 +148,8 @@ class ShuffleLoads:
                 if rate := stream.measure(now, bolt.shares):
                     for address in stream.peers:
                         rates.setdefault(address, {})[number] = rate
+                        if HERE in stream.saturated:
+                            rates[address][~number] = rate  # earlier releases ignore this entry
         for address in sorted(rates):
             self.send(address, LOAD, encode(({}, rates[address])))
 
@@ -189,6 +191,7 @@ class ShuffleLoads:
         for bolt in self.bolts:
             for number, stream in bolt.streams.items():
                 if number in rates:
+                    stream.note_saturation(address, ~number in rates)
                     stream.hear(address, rates[number], self.look_at - LOOK_S, bolt.shares)
         for task, (queue_s, cost_s) in loads.items():
             target = self.targets.get(task)

@@ -3,6 +3,9 @@
 Workers tell each other how fast they send on each shuffled edge, so all know what each task is due. A worker first
 serves its own tasks, and sends only its surplus to the tasks whose workers have too little. Without a recent rate, and
 for a burst beyond it, shuffle goes round all tasks, which is even by itself.
+
+A worker is *saturated* if its own spouts have more rows than its tasks can take. It gets no surplus, which would only
+slow its spouts down, and so make it look as if it had too little.
 """
 
 from __future__ import annotations
@@ -21,6 +24,7 @@ WINDOWS = 5  # a rate is the median of so many, so that one burst does not chang
 VALID_WINDOWS = 4  # a rate that is not reported again for so long counts as zero
 TOLERANCE = 0.05  # of its due: how much more a task may get, since rates are never quite equal
 BURST = 2.0  # as a multiple of the expected tuples of a window
+QUICK_S = 0.0005  # per tuple. Beside a slower call crossing costs nothing, and only the shares count
 
 
 def place_of(target: Target) -> str:
@@ -38,7 +42,8 @@ def divide(rates: Mapping[str, float], places: Sequence[str], shares: Sequence[f
     lacking = {place: max(0.0, amount - rates.get(place, 0.0)) for place, amount in due.items()}
     scale = (1 - kept) / sum(lacking.values()) if kept < 1 else 0.0
     parts = {place: kept if place == HERE else lack * scale for place, lack in lacking.items()}
-    return [parts[place] * share * per_share / due[place] for place, share in zip(places, shares, strict=True)]
+    pairs = zip(places, shares, strict=True)
+    return [parts[place] * share * per_share / due[place] if share else 0.0 for place, share in pairs]
 
 
 class ShuffledStream:
@@ -53,6 +58,7 @@ class ShuffledStream:
         self.measured_at: float | None = None
         self.window_s = WINDOW_S
         self.peers: set[str] = set()
+        self.saturated: set[str] = set()  # by their last reports
         self.preference = Preference(len(targets))
 
     def choosers(self) -> list[Shuffle]:
@@ -80,8 +86,16 @@ class ShuffledStream:
         rate = median_low(self.recent) if sent and self.recent else 0.0
         if rate:
             self.rates[HERE] = rate, now
+        self.note_saturation(HERE, self.preference.is_saturated)
+        self.preference.is_saturated = False
         self.prefer(shares)
         return rate
+
+    def note_saturation(self, place: str, is_saturated: bool) -> None:
+        if is_saturated:
+            self.saturated.add(place)
+        else:
+            self.saturated.discard(place)
 
     def hear(self, address: str, rate: float, now: float, shares: list[float]) -> None:
         is_new = address not in self.rates
@@ -97,4 +111,8 @@ class ShuffledStream:
             places = [place_of(target) for target in self.targets]
             local = [index for index, place in enumerate(places) if place == HERE]
             tuples = int(BURST * rates[HERE] * self.window_s) + 1
+            if local and all(self.targets[index].cost_s < QUICK_S for index in local):
+                skipped = (self.saturated & rates.keys()) - {HERE}
+                rates = {place: rate for place, rate in rates.items() if place not in skipped}
+                shares = [0.0 if place in skipped else share for place, share in zip(places, shares, strict=True)]
             self.preference.renew(divide(rates, places, shares), local, tuples)

@@ -86,6 +86,7 @@ class SpoutTask(GatedTask):
         self.lost: i64 = 0
         self.idle_until = 0.0
         self.idle_since = 0.0
+        self.empty_at = 0.0  # when a call last had nothing to emit
         self.idle_begun: i64 = -1  # `emitter.begun` when it became idle, or -1
         self.sleep: SourceSleep | None = None  # if it reads a source, which may wake it
         self.paused_until = 0.0
@@ -193,6 +194,7 @@ class SpoutTask(GatedTask):
         Each call costs about 0.1 ms, so an idle spout would otherwise use a tenth of a core.
         """
         self.note_idle(now)
+        self.empty_at = now
         wait_s, sleep = self.wait_s, self.sleep
         replay_at = 0.0 if self.reliable is None else self.reliable.sleep_until
         if sleep is not None:

@@ -6,6 +6,7 @@ from kit.bench import Bench
 from rainband import Bolt, Spout, TopologyBuilder
 from rainband.groupings.choosers import Preference
 from rainband.sources import Reader, Source, SourceSpout
+from rainband.worker.scheduling.locality import QUICK_S
 from rainband.worker.scheduling.loop import SPILL_S
 
 CONFIG = {"topology.acker.executors": 0}
@@ -100,5 +101,40 @@ def test_rows_go_elsewhere_while_the_task_here_is_stuck():
 def test_a_spout_with_a_large_surplus_does_not_wait_for_the_task_here():
     bench, worker = start(Bursts(3), parts=(0.4, 0.6))
     worker.wiring.gates["drop"].blocked += 1
-    run_passes(bench, worker, 3)
+    run_passes(bench, worker, 100)
     assert sent_away(worker) > 1000
+
+
+class Uneven(Spout):
+    """The first task has twice the rate of the second, which may run out of rows after each call."""
+
+    outputs = ("value",)
+
+    def __init__(self, runs_dry):
+        self.runs_dry, self.calls = runs_dry, 0
+
+    def open(self, context):
+        self.is_first = context.task_index == 0
+
+    def next_tuple(self):
+        self.calls += 1
+        if self.is_first or not self.runs_dry or self.calls % 2:
+            for _ in range(500 if self.is_first else 260):
+                self.emit([0], message_id=None)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("runs_dry", [False, True])
+def test_a_worker_gets_no_surplus_while_its_own_spout_has_a_backlog(runs_dry):
+    builder = TopologyBuilder("near", CONFIG)
+    builder.set_spout("rows", Uneven(runs_dry), parallelism=2)
+    builder.set_bolt("drop", Drop(), parallelism=2).shuffle_grouping("rows")
+    bench = Bench(builder.create_topology(), 2)
+    for _ in range(60):
+        bench.clock.advance(0.01)
+        bench.round()
+    (stream,) = bench.alive[bench.slots[0]].loads.bolts[0].streams.values()
+    assert (stream.preference.leaving > 0.1) is runs_dry
+    stream.targets[0].cost_s = QUICK_S
+    stream.prefer([1.0, 1.0])
+    assert stream.preference.leaving > 0.1
