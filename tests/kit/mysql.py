@@ -354,13 +354,13 @@ class MySqlChangesContract:
         server.run(f"INSERT INTO posts (a, b) VALUES {', '.join(map(repr, keys))}", "ANALYZE TABLE posts")
         with reading(spout_of(server, "posts", outputs=["a", "b", "v"])) as source:
             first = source.take(450)
-            server.run("UPDATE posts SET v = 1 WHERE a < 2")
+            server.run("UPDATE posts SET v = 1 WHERE a IN (0, 1, 8, 9)")
             before = count_reads()
             rest = catch_up(source)
             assert count_reads() - before < 3 * len(keys)
         assert sorted([row[:2] for row in first + rest if row[3] == "snapshot"]) == keys
         assert {row[:2] for row in rest if row[3] == "update"} == {row[:2] for row in first}
-        assert {row[:2]: row[2] for row in first + rest} == {(a, b): int(a < 2) for a, b in keys}
+        assert {row[:2]: row[2] for row in first + rest} == {(a, b): int(a in (0, 1, 8, 9)) for a, b in keys}
 
     def test_a_snapshot_that_began_in_ascending_order_continues_so(self, server, monkeypatch):
         monkeypatch.setattr(reader, "CHUNK_ROWS", 2)

@@ -133,8 +133,7 @@ def describe(connection: Connection, name: str) -> Table | None:
         key=[row[4] for row in key_parts],
         cascades=DELETE_CASCADE.findall(definition),
         has_update_cascade=bool(UPDATE_CASCADE.search(definition)),
-        # An index that starts with a descending column is read backward.
-        descending=tuple([row[4] for row in key_parts if row[5] != key_parts[0][5]]),
+        descending=tuple([row[4] for row in key_parts if row[5] == "D"]),
     )
 
 
