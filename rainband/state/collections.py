@@ -98,8 +98,8 @@ class ListTable(Table):
             if row is not None and row in rows.logs:
                 for start, end, unreached in ranges:
                     rows.note_read(row, start, end - length_hint(unreached))
-                for position in positions:
-                    rows.note_read(row, position, position + 1)
+                if positions:
+                    rows.note_positions_read(row, positions)
 
     def store(self, key: object, view: ListView) -> None:
         row = self.row_for(key)

@@ -126,6 +126,17 @@ class EditedRows(Rows):
                 log.add(start, start + len(read), read)
                 self.drop_long_log(row, log)
 
+    def note_positions_read(self, row: Row, positions: list[int]) -> None:
+        """`note_read` for each run of neighbouring positions."""
+        start = end = positions[0]
+        for position in positions:
+            if not start - 1 <= position <= end:
+                self.note_read(row, start, end)
+                start = end = position
+            start = min(start, position)
+            end = max(end, position + 1)
+        self.note_read(row, start, end)
+
     def drop_long_log(self, row: Row, log: EditLog) -> None:
         if 2 * log.unsaved_size >= log.covered:  # saving the whole list costs little more
             del self.logs[row]

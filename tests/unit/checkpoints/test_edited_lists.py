@@ -196,6 +196,7 @@ def append_and_save(lists):
 
 READS = {
     "index": lambda items: items[7],
+    "several": lambda items: [items[at] for at in (90, 8, 7, 9, 9, 40)][2],
     "last": lambda items: items[-1],
     "slice": lambda items: items[5:9][2],
     "steps": lambda items: items[::7][1],
