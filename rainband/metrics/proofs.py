@@ -33,6 +33,7 @@ from rainband.records.statistics import ComponentStatistics, Statistics
 SILENT_S = 10.0
 SLOWER = 2.0  # a call is stuck once it has taken so many times as long as any before it
 MINUTE_S = 60.0
+LONGER_TIMEOUT = "If rows may take that long, raise topology.message.timeout.secs. Async calls can have call_timeout_s."
 
 failing = partial(Finding.of, Verdict.FAILING)
 degraded = partial(Finding.of, Verdict.DEGRADED)
@@ -71,7 +72,7 @@ def of_rows(now: Statistics, lately: Lately, terms: Terms) -> Iterator[Finding]:
             yield failing("trees_fail" if is_spout else "tuples_fail", text, see_errors, name)
         elif trend.timed_out:
             text = f"{rows(trend.timed_out)} of `{name}` timed out in the last minute, after {terms.timeout_s:g} s."
-            cure = see("trace", now.name, advice="If rows may take that long, raise topology.message.timeout.secs.")
+            cure = see("trace", now.name, advice=LONGER_TIMEOUT)
             yield (failing if trend.only_fails else degraded)("trees_fail", text, cure, name)
         elif is_spout and is_overdue(now, component, terms):
             found = degraded if component.latency.count else failing
