@@ -99,6 +99,7 @@ ALIASES = {
     "Decoded": ("formats.fields", "A record's row, the error for which it is dead-lettered, or None to skip it."),
     "Found": ("tables.contract", "Pairs of a key and one of its rows as a dict, or the error for that key."),
     "Functions": ("sql.query", "Python functions that a query may call."),
+    "Errors": ("error_kinds", "Exception classes and statuses, such as `(KeyError, 404)`."),
     "Hook": ("topology.failure_hooks", "A function that receives the error of a failed call."),
     "LogLevel": ("records.questions", "The name of a logging level."),
     "Message": ("sources.feeds.websocket", "A WebSocket message. A dict is sent as JSON."),
