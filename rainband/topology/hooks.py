@@ -1,0 +1,67 @@
+"""The private hooks through which the engine asks the libraries' components what they are.
+
+Nothing inherits or imports these protocols, and a component has only the hooks that it needs. tests/test_layering.py
+fails if a hook is missing here. Components are pickled, so none can be renamed. Prefer a public option to a new hook.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Any, Protocol
+
+from rainband.topology.components import Sink
+from rainband.topology.failure_hooks import Hook
+from rainband.topology.tuples import Tuple
+
+
+class EngineHooks(Protocol):
+    """Each hook is an attribute, a property or a method."""
+
+    # Spouts
+    _can_read_on_loop: Callable[[], bool]  # whether the next read of a blocking source will not wait
+    _describe_source: Callable[[], tuple[str, bool]]  # where it starts, and whether it captures changes
+    _element_of: Callable[[Tuple], Any]  # what an `event_time` function gets for a row
+    _forgets_committed: bool  # its server discards what a checkpoint covers, so it cannot go back
+    _is_in_memory: bool  # it reads nothing external, so `run_topology` lets it run
+    _is_live: bool  # it has no backlog to catch up with, as the table of a join
+    _is_schedule: bool  # its times must not hold or move the watermark of another source
+    _overruled_settings: Sequence[str]  # warnings about settings of its client that have no effect
+
+    # Sinks
+    _commits_atomically: bool  # a failed write leaves no rows behind, so batches may be merged
+    _commits_cheaply: bool  # small writes cost little, so checkpoints may run at the fast pace
+    _describe_table: Callable[[], tuple[str, bool, tuple[str, ...]]]  # the fields of its `TablePlan`
+    _exactly_once_reason: str  # why it cannot deliver at least once
+    _merged_rows_max: Callable[[], int | None]  # the most rows that one request can take
+    _sink_of: Callable[[str], Sink]  # the sink that has the rows of an input, if it stands for several
+    _table_name: str  # its table, for messages
+    _write_gap_s: float  # the least time between two at-least-once writes
+
+    # Steps of streams and SQL
+    _has_step_hooks: bool  # one of its fused steps has an `after_failure`
+    _has_step_timeouts: bool  # one of its fused steps has a `call_timeout_s`
+    _is_running_aggregate: Callable[[], bool]  # it emits each key's new total, so a replay ends with the same one
+    _is_split_off: bool  # it runs functions that were once fused into the keyed step before it
+    _keeps_rows: bool  # its results depend on earlier rows
+    _only_reads_fields: Callable[[], bool]  # no user code makes its values, so a local run need not check them
+    _option_hooks: tuple[Hook, ...]  # the functions that it was given as `after_failure`
+    _rewrite_requests: Callable[[], list[tuple[object, ...]]]  # the tuples that make it emit its whole result again
+    _slow_state_cure: str  # the advice for state that is slow to copy
+    _takes_each_row: bool  # its senders must not combine rows
+    _with_key: Callable[[Tuple, tuple[str, ...]], tuple[Any, ...]]  # adds the key to a dead letter that lacks it
+
+    # Bolts that read lookup tables
+    _always_waits_out: tuple[type[BaseException], ...]  # errors that it waits out, whatever the user lists
+    _call_table: Callable[..., Any]  # calls its table. The engine wraps it to run `after_failure`
+    _named_tables: Callable[[str], dict[str, bool]]  # for `run_topology`: its tables, and whether each is external
+    _replace_table: Callable[[str, Any], None]  # for `run_topology`: uses these rows instead of a table
+    _with_table_hooks: Callable[[tuple[Hook, ...]], tuple[Hook, ...]]  # adds its table's `after_failure`
+
+    # The operators of stateful bolts
+    _gives_up_real_timers: bool  # `give_up` and `replay` also apply to its real-time timers
+    _is_late: Callable[[Tuple, float, Callable[[str, Any], Any]], bool]  # whether a replayed tuple would be late
+    _records_starting_at: Callable[[Any], list[object] | None]  # for state queries: the records of a window
+    _whole_state: Callable[[Any, Any, dict[str, Any]], dict[str, Any]] | None  # for those: completes such a record
+
+    # Custom groupings
+    _forwards_to: int  # the index of the one task that gets all tuples, which saves a call for each
