@@ -80,13 +80,13 @@ class Supervisor:
     """
 
     def __init__(
-        self, config: Config, disk: SupervisorDisk, slots: Iterable[int], host: str, *, stop_workers: bool = False
+        self, config: Config, disk: SupervisorDisk, slots: Iterable[int], host: str = "", *, stop_workers: bool = False
     ) -> None:
         self.clock = SystemClock()
         self.config = config
         self.disk = disk
         self.stop_workers = stop_workers
-        self.host = host
+        self.host: str = host or config["supervisor.host"]
         self.keys_file = key_file(config["keys.dir"])
         keys = Keys.load(self.keys_file) if self.keys_file is not None else None
         check_exposure(self.host, keys, insecure=False)
