@@ -30,7 +30,8 @@ def test_the_install_from_a_git_url_runs_the_first_job(tmp_path):
     (tmp_path / "job.py").write_text(next(block.text for block in blocks_of(README) if block.language == "python"))
     venv.create(tmp_path / "venv", with_pip=True)
     environment = {**os.environ, "RAINBAND_COMPILE": "0", "PYTHONPATH": ""}
-    command = f". venv/bin/activate && {install.replace('https://HOST/rainband.git', ROOT.as_uri())} && python job.py"
+    install = install.replace("https://HOST/rainband.git", f"file://localhost{ROOT}")
+    command = f". venv/bin/activate && {install} && python job.py"
     done = subprocess.run(["sh", "-c", command], cwd=tmp_path, env=environment, capture_output=True, text=True)
     assert '{"key":"rain","value":2}' in done.stdout, done.stderr
 
