@@ -13,16 +13,17 @@ from rainband import UsageError, Wakeup
 from rainband.durations import Seconds, in_seconds
 from rainband.extras import missing_extra
 from rainband.sources.contract import Reader, Source, SourceContext
-from rainband.sources.spout import SourceSpout
+from rainband.sources.spout import Model, SourceSpout
 
 MICROSECONDS = 10**6
 
 
-class ScheduleSpout(SourceSpout[Any]):
+class ScheduleSpout(SourceSpout[Model]):
     """Emits a row at each scheduled time. Its one field, `at`, is that time as a datetime, and is its event time.
 
     Pass either `cron`, an expression such as "0 2 * * *", which needs the extra `schedule`, or the interval `every_s`,
-    whose multiples since 1970 are the times. `zone` is the time zone of `cron` and of `at`.
+    whose multiples since 1970 are the times. `zone` is the time zone of `cron` and of `at`. `of` is an
+    optional model with that field.
 
     In a stateful topology, each time is emitted exactly once. If several have passed while the topology was not
     running, `missed` says whether "all" are emitted, or only the "last". A new or changed schedule starts now.
@@ -38,12 +39,13 @@ class ScheduleSpout(SourceSpout[Any]):
         every_s: Seconds | None = None,
         zone: str = "UTC",
         missed: Literal["all", "last"] = "all",
+        of: type[Model] | None = None,
     ) -> None:
         if missed not in ("all", "last"):
             raise UsageError(f"ScheduleSpout: missed is {missed!r:.80}", 'Pass "all" or "last"')
         timetable = Timetable(cron, in_seconds(every_s), zone)
         timetable.check()
-        super().__init__(ScheduleSource(timetable, missed == "last"), outputs=["at"], event_time="at")
+        super().__init__(ScheduleSource(timetable, missed == "last"), outputs=["at"], of=of, event_time="at")
 
 
 @dataclass(frozen=True)

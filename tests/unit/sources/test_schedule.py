@@ -1,5 +1,6 @@
 """`ScheduleSpout`."""
 
+from dataclasses import dataclass
 from datetime import datetime, timedelta
 from zoneinfo import ZoneInfo
 
@@ -52,6 +53,19 @@ def test_a_fractional_interval_repeats_no_time_and_the_last_of_many_is_found():
     assert time == tenths.find_last(0.1, time + 0.05) == 1_800_000_010
     monthly = Timetable("0 0 1 * *", None, "UTC")
     assert monthly.find_last(monthly.find_next(0), seconds("2026-05-20T00:00Z")) == seconds("2026-05-01T00:00Z")
+
+
+@dataclass
+class Tick:
+    at: datetime
+
+
+def test_the_time_is_in_its_zone_and_fills_a_model(cluster):
+    builder = StreamBuilder("job")
+    ticks = builder.source(ScheduleSpout(every_s=1, zone="Europe/Berlin", of=Tick))
+    ticks.map(lambda tick: tick.at.isoformat()).to("written", Written())
+    cluster.submit(builder.create_topology()).wait_until(lambda _: written(), 5)
+    assert written()[0] == ("1970-01-01T01:00:01+01:00",)
 
 
 def job(spout):
