@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import re
 import threading
+import weakref
 from collections.abc import Callable
-from concurrent.futures import Future
+from concurrent.futures import Future, wait
 from contextlib import suppress
+from functools import partial
+from queue import SimpleQueue
 from typing import Any
 
 PAUSE_S = 0.2
@@ -14,28 +17,41 @@ CLOSE_S = 2.0
 GRACE_S = 1.0  # so that a call that keeps to its own timeout raises its own error
 TOPIC = re.compile(r"[\w.-]{1,249}", re.ASCII)
 
+_per_thread = threading.local()
+
+
+class CallThread:
+    """Makes the client calls of one other thread. It ends once it is unreferenced and its call has returned."""
+
+    def __init__(self) -> None:
+        self.calls: SimpleQueue[Any] = SimpleQueue()
+        self.thread = threading.Thread(target=_make_calls, args=[self.calls], name="rainband-kafka-call", daemon=True)
+        self.thread.start()
+        weakref.finalize(self, self.calls.put, None).atexit = False
+
+
+def _make_calls(calls: SimpleQueue[Any]) -> None:
+    for pending, outcome in iter(calls.get, None):
+        try:
+            outcome.set_result(pending.pop()())  # popped, or this frame would keep the client alive
+        except BaseException as error:
+            outcome.set_exception(error)
+
 
 def call_with_deadline(timeout_s: float, function: Callable[..., Any], *arguments: Any, **keywords: Any) -> Any:
-    """Call a method of a client on a thread of its own. Raises TimeoutError if it is still blocked after `timeout_s`.
+    """Call a method of a client on another thread. Raises TimeoutError if it is still blocked after `timeout_s`.
 
     Some calls of librdkafka have no timeout, and others ignore it. A client that has timed out must be replaced.
     """
     name = function.__name__
     outcome: Future[Any] = Future()
-
-    def call() -> None:
-        nonlocal function
-        try:
-            outcome.set_result(function(*arguments, **keywords))
-        except BaseException as error:
-            outcome.set_exception(error)
-        finally:
-            del function  # or a traceback would keep the client alive
-
-    thread = threading.Thread(target=call, name="rainband-kafka-call", daemon=True)
-    thread.start()
-    thread.join(timeout_s + GRACE_S)
-    if not outcome.done():
+    if not hasattr(_per_thread, "caller"):
+        _per_thread.caller = CallThread()
+    _per_thread.caller.calls.put(([partial(function, *arguments, **keywords)], outcome))
+    del function  # or a traceback would keep the client alive
+    if not wait([outcome], timeout_s + GRACE_S).done:
+        _per_thread.caller.thread.name = "rainband-kafka-abandoned"
+        del _per_thread.caller
         raise TimeoutError(f"Kafka has not answered {name} in {timeout_s:g} s")
     return outcome.result()
 

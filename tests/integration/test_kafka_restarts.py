@@ -52,5 +52,5 @@ def test_sinks_resume_after_a_restart_and_leave_no_producer_behind(broker):
         broker.start()
         broker.create_topic("orders", 1)
         copy(2)
-        until(lambda: "rainband-kafka-call" not in [thread.name for thread in threading.enumerate()])
+        until(lambda: "rainband-kafka-abandoned" not in [thread.name for thread in threading.enumerate()])
     assert {name: read_ids(broker, name) for name in jobs} == {name: [1, 2] for name in jobs}

@@ -1,6 +1,7 @@
 """No call of the Kafka client can block a sink for ever."""
 
 import threading
+from concurrent.futures import wait
 
 import pytest
 
@@ -44,13 +45,16 @@ def test_a_call_that_never_returns_fails_the_write_and_the_retry_succeeds(monkey
     from rainband.sinks.kafka import direct, topics, transactions
 
     client = Client(blocked)
-    join = threading.Thread.join
 
-    def expire_if_blocked(thread, timeout_s):
-        while thread.is_alive() and client.calls[-1:] + [client.calls.count(blocked)] != [blocked, 1]:
-            join(thread, 0.001)
+    def expire_if_blocked(outcomes, timeout_s):
+        while not wait(outcomes, 0.001).done:
+            if client.calls[-1:] == [blocked] and client.calls.count(blocked) == 1 and not expired:
+                expired.append(blocked)
+                break
+        return wait(outcomes, 0)
 
-    monkeypatch.setattr(threading.Thread, "join", expire_if_blocked)
+    expired = []
+    monkeypatch.setattr("rainband.connections.kafka.wait", expire_if_blocked)
     monkeypatch.setattr(Batch, "is_at_least_once", blocked == "commit")
     monkeypatch.setattr(transactions, "describe_topics", lambda *_: {"orders": topics.TopicRules()})
     for module in (direct, transactions):
