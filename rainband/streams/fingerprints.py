@@ -44,6 +44,8 @@ def describe(value: Any, seen: list[FunctionType]) -> object:
         return describe((value.func, value.args, tuple(sorted(value.keywords.items()))), seen)
     if isinstance(value, attrgetter | itemgetter | methodcaller):
         return describe(value.__reduce__(), seen)
+    if isinstance(value, staticmethod | classmethod):
+        return describe(value.__func__, seen)
     if inspect.ismethod(value):
         return describe_function(value.__func__, seen, owner=value.__self__)
     if inspect.isfunction(value):
@@ -53,7 +55,9 @@ def describe(value: Any, seen: list[FunctionType]) -> object:
     # The wrapper of `functools.cache` is written in C.
     if inspect.isfunction(wrapped := inspect.getattr_static(value, "__wrapped__", None)):
         return describe_function(wrapped, seen)
-    return value.__qualname__ if isinstance(value, type) or inspect.isroutine(value) else type(value).__qualname__
+    # A descriptor, such as a `cached_property`, counts as a routine, but has no name.
+    is_named = isinstance(value, type) or (inspect.isroutine(value) and hasattr(value, "__qualname__"))
+    return (value if is_named else type(value)).__qualname__
 
 
 def describe_function(function: Any, seen: list[FunctionType], owner: object = None) -> object:
@@ -73,8 +77,11 @@ def describe_function(function: Any, seen: list[FunctionType], owner: object = N
     for operation, name in instructions:
         if operation == "LOAD_GLOBAL" and name not in assigned:
             used.append(function.__globals__.get(name))
-        elif owner is not None and operation in ("LOAD_ATTR", "LOAD_METHOD"):
-            used.append(inspect.getattr_static(owner, name, None))
+        elif operation in ("LOAD_ATTR", "LOAD_METHOD"):
+            if inspect.ismodule(used[-1]) and inspect.isfunction(helper := vars(used[-1]).get(name)):
+                used.append(helper)  # as in `keys.normalize(row)`
+            elif owner is not None:
+                used.append(inspect.getattr_static(owner, name, None))
     return describe(tuple(instructions), seen), describe(tuple(used), seen)
 
 

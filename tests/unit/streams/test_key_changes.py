@@ -39,6 +39,12 @@ TEMPLATES = [
         " def __call__(self, e): return e[self.at]\nkey = Key()"
     ),
     "class Keys:\n def of(self, e): return self.pick(e)\n def pick(self, e): return e[{}]\nkey = Keys().of",
+    "class Keys:\n def of(self, e): return self.pick(e)\n @staticmethod\n def pick(e): return e[{}]\nkey = Keys().of",
+    (
+        "class Keys:\n @functools.cached_property\n def table(self): return dict()\n"
+        " def of(self, e): return self.table[e[{}]]\nkey = Keys().of"
+    ),
+    "keys = type(os)('keys')\nkeys.pick = lambda e: e[{}]\nkey = lambda e: keys.pick(e)",
 ]
 
 
