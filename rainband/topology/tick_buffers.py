@@ -12,10 +12,15 @@ from rainband.topology.inspection import tree_of
 
 EMITS = frozenset(["emit", "emit_many", "emit_direct"])
 COLLECTS = frozenset(["append", "appendleft", "extend", "add", "put", "put_nowait", "update"])
+# Calls with which a tick may prune or log what it keeps, but cannot pass it on.
+HOUSEKEEPING = re.compile(
+    r"len|list|dict|set|sorted|sum|min|max|"
+    r".*\.(clear|pop|popleft|popitem|discard|remove|items|keys|values|time|monotonic|debug|info|ping)"
+)
 
 
 def buffers_for_tick(members: Mapping[str, object]) -> bool:
-    """Whether the class with these members does. One that refreshes a cache or emits a heartbeat does not."""
+    """Whether the class with these members buffers rows, and does not just prune a cache or emit a heartbeat."""
     on_tick = _find_reachable(members, ["tick"])
     on_row = _find_reachable(members, ["execute", "execute_batch"])
     tick_emits = any(EMITS.intersection(method.__code__.co_names) for method in on_tick)
@@ -23,9 +28,19 @@ def buffers_for_tick(members: Mapping[str, object]) -> bool:
         return True
     targets = [ast.unparse(target) for node in _walk(on_row) for target in _find_modified(node, tick_emits)]
     kept = {attribute[0] for target in targets if (attribute := re.match(r"self\.\w+", target))}
-    reads = [node for node in _walk(on_tick) if isinstance(node, ast.Attribute) and isinstance(node.ctx, ast.Load)]
-    cleared = [node.value for node in reads if node.attr == "clear"]
-    return any(ast.unparse(node) in kept for node in reads if node not in cleared)
+    nodes = _walk(on_tick)
+    called = {ast.unparse(node.func) for node in nodes if isinstance(node, ast.Call)}
+    if all(map(HOUSEKEEPING.fullmatch, called - {f"self.{method.__name__}" for method in on_tick})):
+        return False
+    unread = {part for node in nodes if _ignores_contents(node, tick_emits) for part in ast.walk(node)}
+    return any(ast.unparse(node) in kept for node in nodes if isinstance(node, ast.Attribute) and node not in unread)
+
+
+def _ignores_contents(node: ast.AST, tick_emits: bool) -> bool:
+    """Whether a node only assigns to a collection, clears it, or measures it for something other than an emit."""
+    if isinstance(node, ast.Attribute | ast.Subscript):
+        return not isinstance(node.ctx, ast.Load) or getattr(node, "attr", "") == "clear"
+    return isinstance(node, ast.Call) and ast.unparse(node.func) == "len" and not tick_emits
 
 
 def _find_reachable(members: Mapping[str, object], names: list[str]) -> list[FunctionType]:

@@ -302,6 +302,28 @@ class Caches(Bolt):
         self.rates = {}
 
 
+class Prunes(Bolt):
+    def execute(self, tup):
+        self.recent.append(tup["n"])
+        self.client.put(tup["n"], 1)
+
+    def tick(self):
+        self.log.info("recent: %s", self.recent)
+        while self.recent and self.recent[0] < 5:
+            self.recent.popleft()
+        self.client.ping()
+
+
+class LogsIn(Bolt):
+    def execute(self, tup):
+        self.seen.add(tup["n"])
+        self.session.put("/rows", json=tup["n"])
+
+    def tick(self):
+        print(len(self.seen))
+        self.session.headers["Authorization"] = self.accounts.log_in()
+
+
 class Beats(Bolt):
     outputs = ("n",)
 
@@ -319,7 +341,9 @@ class Totals(StatefulBolt):
         self.rows += 1
 
 
-@pytest.mark.parametrize(("bolt", "buffers"), [(Sums, 1), (Inserts, 1), (Delegates, 1), (Caches, 0), (Beats, 0)])
+@pytest.mark.parametrize(
+    ("bolt", "buffers"), [(Sums, 1), (Inserts, 1), (Delegates, 1), (Caches, 0), (Prunes, 0), (LogsIn, 0), (Beats, 0)]
+)
 def test_rows_kept_for_a_tick_get_a_warning_in_a_stateful_topology(bolt, buffers):
     builder = TopologyBuilder("t")
     builder.set_spout("rows", Rows())
