@@ -49,7 +49,7 @@ ABOUT_VALUE = re.compile(
     r"immense term|Limit of (total fields|mapping depth)|cannot be changed from type|can't merge"
     r"|^400 illegal_argument_exception: .*(\bfield |DocValuesField)"
 )
-# A full disk (429) and a block of the whole cluster pass, so they are not listed.
+# A full disk (429) and a block of the whole cluster are temporary, so they are not listed.
 ABOUT_CLOSED_INDEX = re.compile(
     r"^\d+ index_closed_exception|^403 cluster_block_exception: .*\bindex (write|(is )?read-only|closed)"
 )
@@ -137,6 +137,7 @@ class SearchSink(TableSink):
         self._checked_vectors: set[str] = set()
         self._split_aliases: set[str] = set()
         self._checked_names: dict[str, Freshness] = {}
+        self._plain_indexes: set[str] = set()
         self._has_lost_rows = False
         self._headers()  # a missing secret shows at the start
         self._start_table(context)
@@ -203,12 +204,15 @@ class SearchSink(TableSink):
         raise search.server.failure(f"{problem}. {fix}. It returned {rejection}")
 
     def _look_for_aliases(self, search: SearchConnection, names: set[str]) -> None:
-        """Check the names that rows have chosen, each at most every few seconds."""
+        """Check the names that rows have chosen, each at most every few seconds, until it proves to be an index."""
         self._checked_names = {name: age for name, age in self._checked_names.items() if not age.is_stale}
-        for name in names.difference(self._checked_names):
+        for name in names.difference(self._checked_names, self._plain_indexes):
             self._checked_names[name] = Freshness()
             with suppress(ConnectionError):  # writing does not need the right to read settings
-                self._check_alias(name, search.request("GET", _settings_path(name), allowed=[MISSING_INDEX]) or {})
+                indexes = search.request("GET", _settings_path(name), allowed=[MISSING_INDEX]) or {}
+                self._check_alias(name, indexes)
+                if name in indexes:
+                    self._plain_indexes.add(name)
 
     def _check_alias(self, name: str, indexes: Mapping[str, Any]) -> None:
         """Report it when `name` has begun or ceased to stand for several indexes."""

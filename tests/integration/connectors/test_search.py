@@ -48,6 +48,17 @@ def test_a_row_cannot_choose_a_hidden_or_reserved_index(server):
         assert list(write(sink, "w-1", "to", [(".security",), ("rainband_batches",), ("_all",), ("ok",)])) == [0, 1, 2]
 
 
+def test_an_index_that_rows_choose_is_not_checked_for_aliases_again(server, monkeypatch):
+    monkeypatch.setattr("rainband.connections.freshness.FRESH_S", 0)
+    rows = [(tenant, 1) for tenant in "abc"]
+    with task(InSearch(server).sink("-{tenant}", key=["tenant", "id"])) as sink:
+        write(sink, "w-1", "tenant id", rows)  # which creates them
+        write(sink, "w-2", "tenant id", rows)
+        server.requests.clear()
+        assert write(sink, "w-3", "tenant id", rows) == {}
+    assert server.requests["_settings"] == 0
+
+
 def test_a_busy_server_gets_only_the_rejected_items_again(server, monkeypatch):
     monkeypatch.setattr(search, "PAUSES_S", (0, 0))
     store = InSearch(server)
