@@ -45,7 +45,13 @@ def report_settings(
 
 
 def report_source_changes(
-    before: Plan | None, new: Plan, dropped: Sequence[str], renamed: Mapping[str, str], caution: Callable[[str], None]
+    before: Plan | None,
+    new: Plan,
+    dropped: Sequence[str],
+    renamed: Mapping[str, str],
+    caution: Callable[[str], None],
+    *,
+    is_dry_run: bool = False,
 ) -> None:
     """Warn about the options of spouts that do not apply to what they have already read."""
     from rainband.checkpoints.mapping import StateMapping, savepoint_of_positions
@@ -58,8 +64,9 @@ def report_source_changes(
     except Refused:  # the options may name what an even earlier version had
         return
     for name, old in sorted(before.components.items()):
-        for notice in snapshot_notices(name, mapping):
-            caution(notice)
+        if not is_dry_run:  # which has these notices in its outcomes
+            for notice in snapshot_notices(name, mapping):
+                caution(notice)
         spout = new.components.get(mapping.component(name))
         if spout is None or not old.seeks:
             continue

@@ -312,7 +312,7 @@ def submit_command(
         report(f"would upload {describe_upload(uploaded)}")
         print_left_behind(left_behind, report)
         changes = report_settings(running_plan, topology.plan, report, caution)
-        report_source_changes(running_plan, topology.plan, drop_state, renamed, caution)
+        report_source_changes(running_plan, topology.plan, drop_state, renamed, caution, is_dry_run=True)
         return print_dry_run(topology.name, found, as_json, topology.plan.labels, changes | sent)
     if uploaded is not None:
         print_upload_size(uploaded, warn)

@@ -25,9 +25,9 @@ def users(*outputs, **options):
     return keeping(PostgresChanges("users", url="postgresql://127.0.0.1:9/shop", outputs=outputs, **options))
 
 
-def warnings(old, new, dropped=()):
+def warnings(old, new, dropped=(), **options):
     lines = []
-    report_source_changes(old.plan, new.plan, dropped, {}, lines.append)
+    report_source_changes(old.plan, new.plan, dropped, {}, lines.append, **options)
     return lines
 
 
@@ -63,6 +63,7 @@ def test_a_new_snapshot_names_its_harm_and_the_right_command(kind, bolt, harm):
     assert "deploy with --drop-state '*'" in warning
     savepoint = savepoint_of_positions(topology.plan, {})
     assert any(warning in outcome.why for outcome in outcomes(savepoint, topology.plan, Adjustments(("rows",), {})))
+    assert warnings(topology, topology, ["rows"], is_dry_run=True) == []  # or it would be shown twice
     assert warnings(topology, topology, ["*"]) == warnings(topology, topology) == []
 
 
