@@ -12,6 +12,7 @@ from servers.mariadb import MariaDb
 from servers.postgres import LogicalPostgres
 
 from kit.connectors import piped, reading, serving, until
+from kit.reading import keeping
 from kit.sinks import writing
 from rainband import UsageError
 from rainband.sinks import SqlSink
@@ -253,6 +254,19 @@ def test_a_column_that_takes_the_name_of_another_is_a_gap(db, first_step):
         assert (changes.reader.outage_reason, changes.count("gaps")) == ("", 1)
     with reading(changes_of(db), position) as changes:
         assert ["another column has taken the name note" in str(error) for error in changes.errors] == [True]
+
+
+def test_a_model_with_a_keyed_sink_is_degraded_by_a_swap_but_not_by_a_wider_type(db):
+    run(db, "ALTER TABLE t ADD fresh text")
+    spout = notes_of(db)
+    with reading(spout, topology=keeping(spout, bolt=SqlSink("copy", url=db.url, key=["id"]))) as changes:
+        metrics = changes.source.context.task.metrics
+        run(db, "ALTER TABLE t ALTER id TYPE bigint")
+        check_tables(changes)
+        assert (changes.count("gaps"), metrics.degraded) == (1, "")
+        run(db, "ALTER TABLE t DROP note", "ALTER TABLE t RENAME fresh TO note")
+        check_tables(changes)
+        assert "another column has taken the name note" in metrics.degraded
 
 
 def test_changes_that_are_not_in_the_log_are_noticed(db):
