@@ -741,7 +741,12 @@ class MySqlChangesContract:
             assert reported(source).count("ON UPDATE CASCADE") == (0 if source.reader.server.logs_cascades else 1)
             assert not degraded(source)
         with reading(spout_of(server), source.reader.position) as source:
+            server.run("ALTER TABLE notes COMMENT 'after a restart'", "TRUNCATE notes")
+            catch_up(source)
             assert not source.errors
+            server.run("ALTER TABLE notes ADD FOREIGN KEY (id) REFERENCES parent (id) ON UPDATE CASCADE")
+            catch_up(source)
+            assert len(source.errors) == (0 if source.reader.server.logs_cascades else 1)
 
     # The server
 

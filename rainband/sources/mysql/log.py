@@ -51,7 +51,7 @@ class Log:
         if gtids is None and server.may_catch_up():
             raise ConnectionError(
                 f"{self.name} is a replica that lacks transactions that were read. The spout continues once it has "
-                "caught up. Only if it was promoted without them does the spout need a new snapshot"
+                "caught up. If it was promoted without them, the spout needs a new snapshot"
             )
         if gtids is None:
             raise UnreadableLog(f"{self.name} lacks transactions that were read, {OTHER_HISTORY}")

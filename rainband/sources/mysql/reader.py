@@ -55,7 +55,6 @@ class ChangeReader(Reader):
         self.chunk_rows = min(FIRST_CHUNK_ROWS, CHUNK_ROWS)
         self.check_at = context.now() + CHECK_S
         self.trickle = Trickle()
-        self.noticed_cascades: set[str] = set()
         self.aliased: dict[Relation, Relation] = {}  # as each is read, until the next statement
         try:
             with ExitStack() as self.connections:
@@ -280,9 +279,8 @@ class ChangeReader(Reader):
         if kind in (Kind.ALTERED, Kind.MIGRATED):
             if table is not None:
                 # The type of a renamed column is kept, because the rename may be undone.
-                absent = {column for column, new in self.catalog.moves[name].items() if new != DROPPED} - {
-                    *table.columns
-                }
+                renamed = {column for column, new in self.catalog.moves[name].items() if new != DROPPED}
+                absent = renamed.difference(table.columns)
                 columns = (*_known(table, None).columns, *[column for column in old.columns if column[0] in absent])
                 self.copied[name] = self.copied[name]._replace(columns=columns)
                 if old.last != ():
@@ -299,7 +297,8 @@ class ChangeReader(Reader):
                 then = " and a new snapshot" if is_copied_again else ""
                 self.context.task.report_notice(f"the table {name} {HAPPENINGS[kind]}, so it gets a truncate{then}")
         self._report_health()
-        self._report_update_cascades([name])
+        if statement.effect.adds_foreign_key or kind is Kind.REPLACED:
+            self._report_update_cascades([name])
         return changes
 
     def _follow_columns(self, name: str, effect: Effect) -> list[str]:
@@ -368,12 +367,10 @@ class ChangeReader(Reader):
         """Give one notice for ON UPDATE CASCADE. It is common, and harmless as long as the parent's key stays."""
         tables = filter(None, map(self.catalog.tables.get, names))
         names = [table.name for table in tables if table.has_update_cascade]
-        names = [name for name in names if name not in self.noticed_cascades]
         if names and not self.server.logs_cascades:
-            self.noticed_cascades.update(names)
             self.context.task.report_notice(
-                f"the binlog lacks the changes that ON UPDATE CASCADE or SET NULL makes to {', '.join(names)}. If you "
-                "ever change a key that they refer to, start over"
+                f"the binlog lacks the changes that ON UPDATE CASCADE or SET NULL makes to {', '.join(names)}. That is "
+                "harmless unless the key of a parent row changes. If one does, start over with a new snapshot"
             )
 
     def _report_health(self) -> None:

@@ -55,6 +55,7 @@ class Effect(NamedTuple):
     """Columns with the type that they are given, if that is a PLAIN_TYPE, or with GENERATED."""
     renamed_from: tuple[str, ...] = ()
     """The old names of the `renamed` columns."""
+    adds_foreign_key: bool = False
 
 
 class Token(NamedTuple):
@@ -102,7 +103,7 @@ def _effects(verb: str, tokens: list[Token]) -> Iterator[Effect]:
     elif drops:
         yield from [Effect(clause[0].table, Kind.DROPPED) for clause in _clauses(rest if verb == "DROP" else rest[:1])]
     elif verb == "CREATE":
-        yield Effect(rest[0].table, Kind.ALTERED)
+        yield Effect(rest[0].table, Kind.ALTERED, adds_foreign_key=_has_foreign_key(rest))
     elif verb == "RENAME":
         yield from _renames([(clause[0].table, clause[-1].table) for clause in _clauses(rest)])
     elif verb == "ALTER":
@@ -156,7 +157,12 @@ def _alterations(table: TableName, tokens: list[Token], *, drops_duplicates: boo
         renamed=tuple(renames.values()),
         redefined=tuple(redefined),
         renamed_from=tuple(renames),
+        adds_foreign_key=_has_foreign_key(tokens),
     )
+
+
+def _has_foreign_key(tokens: list[Token]) -> bool:
+    return any(token.word == "REFERENCES" for token in tokens)
 
 
 def _type_in(definition: list[Token]) -> str:
