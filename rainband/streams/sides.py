@@ -18,6 +18,7 @@ from rainband.streams.program import Node
 from rainband.streams.remembering import awaited
 from rainband.streams.steps import Head, Options, Shape, Step
 from rainband.streams.traits import MAPS
+from rainband.topology.failure_hooks import OTHER_ERRORS
 
 if TYPE_CHECKING:
     from rainband.streams.stream import Stream
@@ -197,6 +198,9 @@ class AsyncSideSteps(ManySideSteps, operator=AsyncOperator):
         for tup, element, result in zip(tups, elements, results, strict=True):
             if isinstance(result, BaseException):
                 result.add_note(self.step.note)
+                if self._option_hooks:
+                    others = [other for other in results if isinstance(other, Exception) and other is not result]
+                    vars(result)[OTHER_ERRORS] = others
                 raise result
             select(tup)
             self.step.go_on(element, result)

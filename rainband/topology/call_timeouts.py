@@ -8,8 +8,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 from typing import Any
 
-from rainband.topology.retry_policy import CALL_TIMEOUT, fix_for, options_of
-from rainband.topology.slips import has_own_use, reads_own_attribute
+from rainband.topology.retry_policy import CALL_TIMEOUT, call_option_of, fix_for
 from rainband.topology.stateful import awaits
 
 NOT_ASYNC = "only async calls can be cancelled"
@@ -17,17 +16,15 @@ NOT_ASYNC_FIX = "Use async def, or set a timeout in the client that it calls"
 
 
 def call_timeout_of(bolt: Any) -> float | None:
-    """The bolt's timeout in seconds, if it has one. A class that reads the attribute enforces a timeout of its own."""
-    value = options_of(bolt, names=[CALL_TIMEOUT]).get(CALL_TIMEOUT)
-    if value is None or fix_for(CALL_TIMEOUT, value) or reads_own_attribute(bolt, CALL_TIMEOUT):
-        return None
-    return float(value)
+    """The bolt's timeout in seconds, if it has one."""
+    value = call_option_of(bolt, CALL_TIMEOUT)
+    return None if fix_for(CALL_TIMEOUT, value) else float(value)
 
 
 def problems_of_call_timeout(bolt: Any) -> Iterator[str]:
     """Why the bolt cannot have its timeout, with the fix."""
-    value = options_of(bolt, with_properties=False, names=[CALL_TIMEOUT]).get(CALL_TIMEOUT)
-    if value is None or has_own_use(bolt, CALL_TIMEOUT):
+    value = call_option_of(bolt, CALL_TIMEOUT, with_properties=False)
+    if value is None:
         return
     if fix := fix_for(CALL_TIMEOUT, value):
         yield f"{CALL_TIMEOUT} is {value!r:.40}: use {fix}"

@@ -8,10 +8,12 @@ from functools import partial
 from typing import Any
 
 from rainband.error_kinds import Errors
-from rainband.topology.retry_policy import check_options
+from rainband.topology.retry_policy import call_option_of, check_options
 
 NAME = "after_failure"
+ERRORS = "after_failure_on"
 STEP_HOOKS = "_step_hooks"  # the attribute of an exception that holds the hooks of the stream step that raised it
+OTHER_ERRORS = "_other_errors"  # the attribute that holds the errors of the other calls in its batch
 
 Hook = Callable[[Exception], object]
 
@@ -39,9 +41,9 @@ def errors_of(hook: Hook) -> Errors | None:
 
 def declared_errors(owner: object) -> Errors | None:
     """The attribute `after_failure_on` of a bolt or callable object. Raises InvalidTopology."""
-    errors = getattr(owner, "after_failure_on", None)
+    errors = call_option_of(owner, ERRORS)
     if errors is not None:
-        check_options(type(owner).__name__, {"after_failure_on": errors})
+        check_options(type(owner).__name__, {ERRORS: errors})
     return errors
 
 
@@ -76,6 +78,11 @@ def failure_hooks(bolt: Any) -> tuple[Hook, ...]:
     if hasattr(type(bolt), "_with_table_hooks"):
         hooks = bolt._with_table_hooks(hooks)
     return only_after(declared_errors(bolt), *hooks) if hooks else ()
+
+
+def lacks_hook(bolt: object) -> bool:
+    """Whether the bolt lists errors in `after_failure_on`, but has no hook to run."""
+    return isinstance(call_option_of(bolt, ERRORS, with_properties=False), tuple) and not failure_hooks(bolt)
 
 
 def has_failure_hooks(bolt: object) -> bool:

@@ -15,6 +15,7 @@ from types import CodeType
 from typing import Any
 
 from rainband.topology import components
+from rainband.topology.call_timeouts import problems_of_call_timeout
 from rainband.topology.components import (
     Component,
     ManualBolt,
@@ -25,7 +26,7 @@ from rainband.topology.components import (
     overrides,
 )
 from rainband.topology.event_times import field_of
-from rainband.topology.failure_hooks import declared_errors, failure_hooks
+from rainband.topology.failure_hooks import failure_hooks, lacks_hook
 from rainband.topology.row_times import accepts
 from rainband.topology.state import declarations_of
 from rainband.topology.stateful import awaits
@@ -74,14 +75,12 @@ def problems_of(component: Component) -> list[str]:
     for name in callbacks:
         found += _problems_of_callback(component, name)
     found += _problems_of_settings(component, callbacks)
-    if isinstance(component, components.Bolt) and not (is_async(component) or awaits(component)):
-        if any(map(inspect.iscoroutinefunction, failure_hooks(component))):
-            found.append("after_failure() is async, but the calls are not: define it with def")
     if isinstance(component, components.Bolt):
-        from rainband.topology.call_timeouts import problems_of_call_timeout  # which needs this module
-
+        has_async_hook = any(map(inspect.iscoroutinefunction, failure_hooks(component)))
+        if has_async_hook and not (is_async(component) or awaits(component)):
+            found.append("after_failure() is async, but the calls are not: define it with def")
         found += problems_of_call_timeout(component)
-        if declared_errors(component) is not None and not failure_hooks(component):
+        if lacks_hook(component):
             found.append("it has after_failure_on, but no hook: define after_failure(self, error)")
     return found
 

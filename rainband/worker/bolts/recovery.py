@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Any
 
 from rainband.error_kinds import REPAIRED_AT, ErrorKind, is_listed, kind_of, outage_kind_of
 from rainband.errors import FailTuple, RetryLater, describe_error
-from rainband.topology.failure_hooks import NAME, STEP_HOOKS, Hook, errors_of, failure_hooks
+from rainband.topology.failure_hooks import NAME, OTHER_ERRORS, STEP_HOOKS, Hook, errors_of, failure_hooks
 from rainband.topology.retry_policy import RetryPolicy
 from rainband.worker.bolts.sinks import REPORT_AGAIN
 from rainband.worker.failures.outage import OUTAGE_ROWS
@@ -143,6 +143,10 @@ class Recovery:
     def note_failure(self, error: BaseException, suspects: frozenset[type] = frozenset()) -> None:
         """Schedule the hooks that run after this error. `suspects` preceded its call."""
         hooks = vars(error).pop(STEP_HOOKS, self.hooks)
+        for other in vars(error).pop(OTHER_ERRORS, ()):
+            for hook in hooks:
+                if is_listed(other, errors_of(hook) or ()):
+                    self.schedule(hook, other)
         wait = RetryLater.of(error)
         if not isinstance(error, Exception) or (wait is not None and wait.is_planned):
             return

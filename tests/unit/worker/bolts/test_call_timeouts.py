@@ -1,6 +1,7 @@
 """`call_timeout_s` cancels async calls, in every kind of bolt, sink and step."""
 
 import asyncio
+from dataclasses import dataclass
 from datetime import timedelta
 from types import SimpleNamespace
 
@@ -178,7 +179,39 @@ class OlderState(StatefulBolt):
         self.call_timeout_s = 1
 
 
-@pytest.mark.parametrize("bolt", [OlderAsync(), OlderPlain(5), OlderState()])
+class OlderArgument(OlderPlain):
+    async def execute(self, tup):
+        await ask_all([0, 0])
+
+
+def timeout_of(bolt):
+    return bolt.call_timeout_s
+
+
+class OlderWithHelper(Bolt):
+    call_timeout_s = 0.5
+
+    async def execute(self, tup):
+        await ask_all([timeout_of(self)] * 2)
+
+
+@dataclass
+class AskWithField(Ask):
+    call_timeout_s: float
+
+
+class AskWithSettings(Ask):
+    def __init__(self, settings):
+        self.call_timeout_s = timedelta(seconds=settings.call_timeout_s)
+
+
+@pytest.mark.parametrize("bolt", [AskWithField(1), AskWithSettings(SimpleNamespace(call_timeout_s=1))])
+def test_a_class_that_only_sets_it_has_the_timeout(cluster, bolt):
+    cluster.submit(job(lambda rows: rows.to("ask", bolt))).wait_drained(20)
+    assert SERVER.cancelled == [1]
+
+
+@pytest.mark.parametrize("bolt", [OlderAsync(), OlderPlain(5), OlderState(), OlderArgument(0.5), OlderWithHelper()])
 def test_a_class_may_use_the_name_for_something_else(cluster, bolt):
     SERVER.call_s = 0.4
     running = cluster.submit(job(lambda rows: rows.key_by(int).to("older", bolt), rows=1))

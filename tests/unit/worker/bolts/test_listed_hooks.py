@@ -8,7 +8,7 @@ from urllib.error import HTTPError
 import pytest
 
 from kit.timed_rows import CONFIG, now, timed_cluster, timed_rows, trickle
-from rainband import Bolt, FailTuple, InvalidTopology, MailboxBolt, Sink, StatefulBolt
+from rainband import Bolt, FailTuple, InvalidTopology, MailboxBolt, Sink, State, StatefulBolt
 from rainband.streams import Latest, StreamBuilder, run_stream
 
 DATABASE = SimpleNamespace()
@@ -227,3 +227,40 @@ def test_the_option_of_a_step_replaces_the_list_of_its_table(cluster):
     DATABASE.is_aborted = True
     assert len(run_stream(rows)) == 2
     assert [type(error) for error in DATABASE.hooks] == [InFailedSqlTransaction]
+
+
+def test_the_hook_runs_for_each_call_in_the_batch_of_a_side_step(cluster):
+    errors = {0: KeyError(0), 1: DataError(1)}
+
+    async def call(n, side):
+        if n in errors:
+            raise errors.pop(n)
+
+    builder = StreamBuilder("job", CONFIG)
+    builder.source(range(3)).map(call, side=Latest(builder.source([0])), **HOOK)
+    cluster.submit(builder.create_topology()).wait_drained(30)
+    assert [type(error) for error in DATABASE.hooks] == [DataError]
+
+
+class OlderFilter(Query):
+    after_failure_on = (OSError,)
+
+    def after_failure(self, error):
+        DATABASE.hooks.append(isinstance(error, self.after_failure_on))
+        DATABASE.is_aborted = False
+
+
+def test_a_class_that_reads_the_list_itself_gets_every_error(cluster):
+    builder = StreamBuilder("job", CONFIG)
+    builder.source([3]).to("query", OlderFilter())
+    cluster.submit(builder.create_topology())
+    cluster.advance(2)
+    assert set(DATABASE.hooks) == {False}
+
+
+@pytest.mark.parametrize("value", [True, "reconnect", State(0), property(lambda self: 1 / 0), lambda self, host: None])
+def test_a_class_without_a_hook_may_use_the_name_for_something_else(value):
+    older = type("Older", (StatefulBolt,), {"after_failure_on": value, "execute": lambda self, tup: None})
+    builder = StreamBuilder("job")
+    builder.source([1]).key_by(int).to("older", older())
+    assert "older" in builder.create_topology().components
