@@ -6,10 +6,11 @@ from collections.abc import Callable
 from dataclasses import replace
 from functools import wraps
 
-from rainband.error_kinds import is_network
+from rainband.error_kinds import is_network, status_of
 from rainband.sql.database import Function
 from rainband.sql.running.refused_calls import RefusedCalls
 
+UNREACHABLE = ("502-504", "UNAVAILABLE", "DEADLINE_EXCEEDED")  # the statuses of boto3 and gRPC for network errors
 BROKEN_ROWS = 10
 ABOUT_VALUES = (ArithmeticError, LookupError, ValueError)
 
@@ -69,5 +70,5 @@ class FunctionWatch:
         self.rows += own
         if own and self.outage and self.error is not None:
             raise self.error
-        if own and self.error is not None and is_network(self.error):
+        if own and self.error is not None and (is_network(self.error) or status_of(self.error) in UNREACHABLE):
             self.on_network_errors(own)

@@ -13,7 +13,10 @@ RECONNECT = (
     "If a connection has broken, reopen it in after_failure(error) of the bolt or step, and list the errors that need "
     "this in after_failure_on."
 )
-LIST_ERRORS = "If after_failure must run after each error, as a rollback must, list these errors in after_failure_on."
+LIST_ERRORS = (
+    "after_failure runs at most once a second. To run it after each error, as a rollback requires, list all the errors "
+    "that need it, including connection errors, in after_failure_on."
+)
 # A closed connection may raise anything, even a ValueError. But usually such an error has another cause.
 MAYBE_RECONNECT = f"First check the error for a bug or bad data. {RECONNECT}"
 

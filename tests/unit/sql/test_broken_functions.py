@@ -63,8 +63,15 @@ def test_a_broken_function_is_not_tried_on_every_row_of_a_large_batch():
     assert len(seen) == SAMPLE_ROWS
 
 
+class RpcError(Exception):
+    def code(self):
+        return "StatusCode.UNAVAILABLE"
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize(("error", "lost"), [(ConnectionRefusedError, 19), (KeyError, 19), (RetryLater, 0)])
+@pytest.mark.parametrize(
+    ("error", "lost"), [(ConnectionRefusedError, 19), (RpcError, 19), (KeyError, 19), (RetryLater, 0)]
+)
 def test_health_suggests_retry_later_for_network_errors(tmp_path, error, lost):
     def checked(number: int) -> int:
         if number > 0 and SERVICE.is_down:
@@ -75,7 +82,7 @@ def test_health_suggests_retry_later_for_network_errors(tmp_path, error, lost):
     with cluster_to_kill_in() as cluster:
         running = cluster.submit(topology_of(script(tmp_path, follow=True), functions=[checked]))
         cluster.advance(4)
-        assert ("raise RetryLater" in str(running.statistics().health)) is (error is ConnectionRefusedError)
+        assert ("raise RetryLater" in str(running.statistics().health)) is (error in (ConnectionRefusedError, RpcError))
         SERVICE.is_down = False
         cluster.advance(8)
         assert len(written()) == 20 - lost

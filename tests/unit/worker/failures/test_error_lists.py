@@ -103,6 +103,13 @@ class RpcError(Exception):
         return self.args[0]
 
 
+class NotFound(Exception):
+    """As in Google's clients."""
+
+    code = HTTPStatus.NOT_FOUND
+    grpc_status_code = StatusCode.NOT_FOUND
+
+
 def during(error, context):
     error.__context__ = context
     return error
@@ -132,6 +139,8 @@ BAD, WAITS = ErrorKind.BAD_ROW, ErrorKind.OUTAGE
         (ClientError("ThrottlingException", 400), (400,), (), ErrorKind.UNKNOWN),
         (RpcError(StatusCode.NOT_FOUND), (StatusCode.NOT_FOUND,), (RpcError,), BAD),
         (RpcError(StatusCode.UNAVAILABLE), (RpcError,), ("UNAVAILABLE",), WAITS),
+        (NotFound(), (StatusCode.NOT_FOUND,), (), BAD),
+        (NotFound(), (404,), (), BAD),
         (group(KeyError(), group(http(404))), (KeyError, 404), (Exception,), BAD),
         (group(http(404), http(500)), (404,), (), ErrorKind.UNKNOWN),
         (group(*[KeyError()] * 20, http(500)), (KeyError,), (500,), WAITS),

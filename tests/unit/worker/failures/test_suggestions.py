@@ -126,6 +126,12 @@ def test_an_error_that_a_retry_has_cured_is_not_suggested():
     assert run(fault).startswith("KeyError: 'GBP'. See: ")
 
 
+def test_the_advice_quotes_the_details_of_a_grpc_error():
+    text = '<RPC that terminated with:\n\tstatus = StatusCode.NOT_FOUND\n\tdetails = "no price"\n>'
+    advice = run(lambda n: n == 17 and Exception(text), seconds=3, max_retries=0)
+    assert 'status = StatusCode.NOT_FOUND details = "no price"' in advice
+
+
 def test_the_error_in_the_advice_is_masked():
     advice = run(lambda n: n == 17 and KeyError(n), seconds=3, config={"topology.tap.mask": ["n"]}, max_retries=0)
     assert advice.startswith("KeyError: ***. ")
