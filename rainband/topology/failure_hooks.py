@@ -41,7 +41,7 @@ def errors_of(hook: Hook) -> Errors | None:
 
 def declared_errors(owner: object) -> Errors | None:
     """The attribute `after_failure_on` of a bolt or callable object. Raises InvalidTopology."""
-    errors = call_option_of(owner, ERRORS)
+    errors: Errors | None = call_option_of(owner, ERRORS)
     if errors is not None:
         check_options(type(owner).__name__, {ERRORS: errors})
     return errors
