@@ -307,3 +307,22 @@ def test_a_table_that_never_catches_up_is_named_with_its_idle_s(cluster, workers
     (finding,) = running.statistics().health.findings
     assert (finding.verdict, finding.component) == ("degraded", "table")
     assert "idle_s" in finding.text
+
+
+class Backlog(Rows):
+    def open(self, context):
+        self.lag = context.metrics.gauge("lag")
+
+    async def next_tuple(self):
+        self.lag.set(self.count - self.next)
+        await super().next_tuple()
+
+
+@pytest.mark.slow
+def test_a_table_that_is_loading_in_another_worker_gets_no_notice(cluster):
+    running = cluster.submit(job([Rows(count=3), Backlog(count=16)], Joined(), config={"topology.workers": 3}))
+    cluster.advance(14)
+    assert running.statistics().components["bolt"].emitted == 0
+    cluster.advance(6)
+    assert running.statistics().components["bolt"].emitted == 3
+    assert not running.errors()
