@@ -1,4 +1,4 @@
-"""What `submit` does for --dry-run and --verify."""
+"""What `submit` and `rollback` say about a deploy, and what `submit` does for --dry-run and --verify."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from rainband.cli.output import one_line, print_json, print_text
 from rainband.errors import RainbandError, Refused
 
 if TYPE_CHECKING:
+    from rainband.checkpoints.mapping import StateMapping
     from rainband.client.running import Running
     from rainband.records.deploys import Outcome
     from rainband.records.statistics import Statistics
@@ -44,6 +45,48 @@ def report_settings(
     return {"changed_settings": {one.name: {"old": one.old, "new": one.new} for one in changes}, "kept_settings": kept}
 
 
+def map_state(
+    before: Plan | None, new: Plan, dropped: Sequence[str], renamed: Mapping[str, str]
+) -> StateMapping | None:
+    """Return where the state of `before` goes in `new`, or None without `before` or if the options do not fit it."""
+    from rainband.checkpoints.mapping import StateMapping, savepoint_of_positions
+
+    try:
+        return None if before is None else StateMapping(savepoint_of_positions(before, {}, dropped, renamed), new)
+    except Refused:  # the options may name what an even earlier version had, and the deploy reports wrong names
+        return None
+
+
+def warn_of_key_changes(
+    before: Plan | None, new: Plan, dropped: Sequence[str], renamed: Mapping[str, str], warn: Callable[[str], None]
+) -> None:
+    """Name each step that keeps its state although its key function has changed."""
+    from rainband.checkpoints.key_changes import find_key_changes
+
+    if (mapping := map_state(before, new, dropped, renamed)) is not None:
+        for _, notice in find_key_changes(mapping):
+            warn(f"warning: {notice}")
+
+
+def warn_of_last_checkpoint(running: Plan, warn: Callable[[str], None]) -> None:
+    """Say what --from-last-checkpoint may repeat or lose in this topology."""
+    from rainband.topology.delivery import is_at_least_once
+
+    if not running.has_state:
+        return
+    effects = ["Later rows are processed again, so bolts may repeat their side effects"]
+    effects += [f"sink {name} may write rows twice" for name in running.components if is_at_least_once(running, name)]
+    _, without_position = running.without_return()
+    effects += [
+        f"spout {name} has no position, so those rows are lost unless its source repeats them"
+        for name in without_position
+    ]
+    warn(
+        f"warning: if {running.name} cannot save its state in time, it resumes from its last checkpoint. "
+        + "; ".join(effects)
+    )
+
+
 def report_source_changes(
     before: Plan | None,
     new: Plan,
@@ -54,16 +97,11 @@ def report_source_changes(
     is_dry_run: bool = False,
 ) -> None:
     """Warn about the options of spouts that do not apply to what they have already read."""
-    from rainband.checkpoints.mapping import StateMapping, savepoint_of_positions
     from rainband.checkpoints.source_changes import field_notices, snapshot_notices, start_notices
 
-    if before is None:
+    if (mapping := map_state(before, new, dropped, renamed)) is None:
         return
-    try:
-        mapping = StateMapping(savepoint_of_positions(before, {}, dropped, renamed), new)
-    except Refused:  # the options may name what an even earlier version had
-        return
-    for name, old in sorted(before.components.items()):
+    for name, old in sorted(mapping.old.components.items()):
         if not is_dry_run:  # which has these notices in its outcomes
             for notice in snapshot_notices(name, mapping):
                 caution(notice)

@@ -13,16 +13,18 @@ import click
 
 from rainband.cli import options
 from rainband.cli.deploy_checks import (
+    map_state,
     point_to_rollback,
     print_dry_run,
     report_passed,
     report_settings,
     report_source_changes,
     roll_back,
+    warn_of_key_changes,
+    warn_of_last_checkpoint,
 )
 from rainband.cli.failures import FirstErrors, describe_error
 from rainband.cli.from_storm import StormTarget, storm_options
-from rainband.cli.handover_warnings import read_saved_plan, warn_of_key_changes, warn_of_last_checkpoint
 from rainband.cli.if_changed import find_running_plan, make_fingerprint
 from rainband.cli.loading import TIMEOUT_HELP, wait_through_loading
 from rainband.cli.output import keeping_warnings, one_line, print_error, print_json, print_note, print_text
@@ -234,6 +236,7 @@ def submit_command(
     If that version has never run, the command waits for its workers again, and fails if they do not start.
     """
     from rainband.client.running import crash_loop
+    from rainband.client.savepoints import read_savepoint, spouts_of
     from rainband.client.verification import watch
     from rainband.packaging.bundle import project_of
     from rainband.packaging.environment import recording_variables
@@ -302,7 +305,8 @@ def submit_command(
         )
     if from_last_checkpoint and running_plan is not None:
         warn_of_last_checkpoint(running_plan, warn)
-    saved_plan = running_plan if start_from is None else read_saved_plan(start_from)
+    savepoint = None if start_from is None else read_savepoint(start_from)
+    saved_plan = running_plan if savepoint is None else Plan.decode(savepoint.plan)
     warn_of_key_changes(saved_plan, topology.plan, drop_state, renamed, warn)
     if dry_run:
         found = client.dry_run(
@@ -322,7 +326,8 @@ def submit_command(
     def elapsed_s() -> float:
         return clock.now() - began
 
-    before = stopped_at(client, topology.name) if replace else saved_spouts(start_from)
+    saved_spouts = None if savepoint is None else spouts_of(savepoint)
+    before = stopped_at(client, topology.name) if replace else saved_spouts
     old = client.topology(topology.name).summary() if replace and before is not None else None
     shutdowns = ShutdownWatch(client.topology(topology.name)) if old else None
     progress = replace_progress(client.topology(topology.name), elapsed_s, note) if old else contextlib.nullcontext()
@@ -529,20 +534,9 @@ def stopped_at(client: Client, name: str) -> tuple[str, ...] | None:
 
 def followers(old: Plan, new: Plan, dropped: Sequence[str], renamed: dict[str, str]) -> dict[str, str]:
     """The renames, with those of the spouts whose positions have followed their sources from an automatic name."""
-    from rainband.checkpoints.mapping import StateMapping, savepoint_of_positions
-    from rainband.errors import Refused
-
-    with contextlib.suppress(Refused):  # they may name what an even earlier version had
-        mapping = StateMapping(savepoint_of_positions(old, {}, dropped, renamed), new)
-        return {name: now for (name, state), (now, _) in mapping.renamed.items() if not state} | renamed
-    return renamed
-
-
-def saved_spouts(file: str | None) -> tuple[str, ...] | None:
-    """The spouts whose positions are in a savepoint. None without a savepoint."""
-    from rainband.client.savepoints import read_savepoint, spouts_of
-
-    return None if file is None else spouts_of(read_savepoint(file))
+    if (mapping := map_state(old, new, dropped, renamed)) is None:
+        return renamed
+    return {name: now for (name, state), (now, _) in mapping.renamed.items() if not state} | renamed
 
 
 def parse_renames(texts: tuple[str, ...]) -> dict[str, str]:

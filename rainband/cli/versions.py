@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import click
 
 from rainband.cli import options
-from rainband.cli.handover_warnings import warn_of_key_changes, warn_of_last_checkpoint
+from rainband.cli.deploy_checks import warn_of_key_changes, warn_of_last_checkpoint
 from rainband.cli.loading import TIMEOUT_HELP
 from rainband.cli.output import format_table, keeping_warnings, print_json, print_note, print_text
 from rainband.cli.shutdowns import ShutdownWatch

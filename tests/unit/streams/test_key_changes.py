@@ -4,7 +4,7 @@ import pytest
 from msgspec import structs
 
 from kit.timed_rows import CONFIG, backlog, timed_cluster, timed_rows
-from rainband.cli.handover_warnings import warn_of_key_changes
+from rainband.cli.deploy_checks import warn_of_key_changes
 from rainband.streams import StreamBuilder
 from rainband.streams.fingerprints import fingerprint_function
 
