@@ -37,8 +37,11 @@ def spouts_above(plan: Plan, name: str) -> list[str]:
 
 def is_single_for_order(plan: Plan, step: ComponentPlan) -> bool:
     """Whether it is a stateless step of a stream that has one task, and would reorder rows with more."""
-    if step.tasks > 1 or step.follows_source:
-        return False
+    return step.tasks == 1 and not step.follows_source and feeds_order(plan, step)
+
+
+def feeds_order(plan: Plan, step: ComponentPlan) -> bool:
+    """Whether it is a stateless step of a stream, and a later step depends on the order of its rows."""
     if step.feeds_order is not None:
         return step.feeds_order
     # In the plan of an earlier release, any keyed step except an aggregate may depend on the order.

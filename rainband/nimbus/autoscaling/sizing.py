@@ -17,7 +17,7 @@ from rainband.nimbus.autoscaling.demand import Demand, busy_workers, demand_betw
 from rainband.nimbus.deploys.rescaling import most_tasks
 from rainband.nimbus.reporting.event_log import count_of
 from rainband.records.statistics import Cause, Statistics
-from rainband.topology.following import is_single_for_order
+from rainband.topology.following import feeds_order, is_single_for_order
 from rainband.topology.plan import ComponentPlan, Plan
 
 LOOKS = 4  # per window
@@ -178,10 +178,8 @@ def task_limits(plan: Plan, component: ComponentPlan) -> tuple[int, int]:
     kinds = {source.kind for source in component.inputs}
     if component.kind != "bolt" or component.sink_key is not None or kinds & {GLOBAL, DIRECT, CUSTOM} or kinds == {ALL}:
         return component.tasks, component.tasks
-    if is_single_for_order(plan, component):
-        return 1, 1
     most = max(component.tasks, most_tasks(plan, component))
-    if component.key_fields or not feeds_keyed_sink(plan, component.id):
+    if component.key_fields or not (feeds_order(plan, component) or feeds_keyed_sink(plan, component.id)):
         return 1, most
     # A single task keeps the order of the rows. With several, the user has shown that it does not matter.
     return (1, 1) if component.tasks == 1 else (2, most)

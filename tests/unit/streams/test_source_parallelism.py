@@ -253,6 +253,15 @@ def test_autoscaling_divides_no_step_that_keeps_the_order(add, is_divided):
     assert (task_limits(plan, of_earlier_release)[1] > 1) == is_divided
 
 
+def test_autoscaling_does_not_shrink_a_step_to_a_single_task_that_it_could_never_divide_again():
+    builder = StreamBuilder("shop")
+    source(builder).map(parse, parallelism=4).key_by("key").first()
+    plan = builder.create_topology().plan
+    fewest, most = task_limits(plan, plan.components["parse"])
+    assert fewest == 2
+    assert most > 4
+
+
 def cure_for(plan, name):
     components = {
         step.id: ComponentStatistics(step.id, kind=step.kind, tasks=step.tasks, blocked=float(step.kind == "spout"))
