@@ -6,13 +6,14 @@ import re
 from collections import Counter
 from collections.abc import Callable, Collection, Sequence
 from contextlib import closing, suppress
-from itertools import islice
+from itertools import chain, islice
 from typing import Any
 
 import pyarrow as pa
 
 from rainband import UsageError
 from rainband.formats import NULLS, Spelling
+from rainband.sources import Block, FileSpout
 from rainband.sql.connectors import spout_of
 from rainband.sql.database import Connection
 from rainband.sql.plan import Table
@@ -36,30 +37,48 @@ def guessed_columns(
     The columns `by_majority` get the type of most of their values. Raises UsageError.
     """
     spout = spout_of(table)
-    block = spout.sample(SAMPLE_ROWS)
-    if block is None:
+    blocks, is_whole_file = read_sample(spout, table.options["path"] == "-")
+    if not blocks:
         if not spout.make_source().ends:
             raise UsageError(
                 f"{table.name} has no rows yet to infer its types from", "List its columns in CREATE TABLE"
             )
         return dict.fromkeys(spout.outputs, NO_VALUES), [], []
+    block = blocks[0]
     if isinstance(block.records, pa.RecordBatch):
         relation = connection.from_arrow(block.records)
         return dict(zip(relation.columns, map(str, relation.types), strict=True)), [], []
-    rows = [(at, row) for at, row in enumerate(block.decode()) if isinstance(row, tuple)]
+    rows = [(at, row) for at, row in enumerate(chain(*map(Block.decode, blocks))) if isinstance(row, tuple)]
+
+    def origin(at: int) -> str:
+        return block.origin(at) if at < len(block) else blocks[1].origin(0)
+
     guesser = Guesser(bool(block.columns), table.options.get("time_format"))
     types: dict[str, str] = {}
     as_text: list[TextColumn] = []
     for place, name in enumerate(spout.outputs):
         types[name] = guesser.type_of([row[place] for _, row in rows], name.lower() in by_majority)
         if "VARCHAR" in types[name] or "JSON" in types[name]:
-            as_text += text_columns(name, [(at, row[place]) for at, row in rows], guesser.type_of, block.origin)
-    warnings = warn_of_last_row(rows, types, guesser, block.origin)
-    if warnings:
-        with closing(spout._read_first_file(SAMPLE_ROWS)) as blocks, suppress(ValueError):  # the run reports damage
-            if any(islice(blocks, 1, 2)):  # the file goes on after the sample
-                warnings = []
-    return types, as_text, warnings
+            as_text += text_columns(name, [(at, row[place]) for at, row in rows], guesser.type_of, origin)
+    return types, as_text, warn_of_last_row(rows, types, guesser, origin) if is_whole_file else []
+
+
+def read_sample(spout: FileSpout[Any], is_piped: bool) -> tuple[list[Block], bool]:
+    """Return the blocks to infer types from, and whether they reach the end of the file.
+
+    A last line without a line break comes in a block of its own. It counts unless it may be incomplete.
+    """
+    with closing(spout._read_first_file(SAMPLE_ROWS)) as reading:
+        blocks = list(islice(reading, 1))
+        if not blocks or isinstance(blocks[0].records, pa.RecordBatch):
+            return blocks, False
+        try:
+            rest = list(islice(reading, 2))
+        except ValueError:  # the run reports the damage
+            return blocks, False
+    if sum(map(len, rest)) == 1 and spout.make_source().ends and not is_piped:
+        return blocks + rest, True
+    return blocks, not rest
 
 
 def warn_of_last_row(

@@ -20,7 +20,7 @@ def describe(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("end", ["\n", "\n,\n\n"])
+@pytest.mark.parametrize("end", ["\n", "\n,\n\n", "", "\n,"])
 def test_the_row_is_named_and_still_read(tmp_path, capsys, end):
     (path := tmp_path / "sales.csv").write_text(f"{DAYS}Total,12{end}")
     assert run(["sql", "--json", f"SELECT sum(amount) AS total FROM '{path}'"]) == 0
@@ -41,4 +41,20 @@ def test_other_files_get_no_warning(describe, rest):
 
 
 def test_the_end_of_the_sample_is_not_the_last_row(describe):
-    assert describe(f"{DAYS}unknown,12\n2026-01-04,3") == ""  # a line without a line break is not sampled
+    long_row = f"2026-01-04,{'3' * 70_000}\n"
+    assert describe(DAYS + "2026-01-03,1\n" * 3000 + "unknown,12\n" + long_row * 2) == ""
+
+
+@pytest.mark.slow
+def test_a_row_of_totals_beyond_the_sample_is_dead_lettered(tmp_path, capsys):
+    (path := tmp_path / "sales.csv").write_text("day,amount\n" + "2026-01-01,1\n" * 8000 + "Total,8000")
+    assert run(["sql", "--json", f"SELECT sum(amount) AS total FROM '{path}'"]) == 1
+    printed = capsys.readouterr()
+    assert '"total":8000' in printed.out.replace(" ", "")
+    assert "line 8002" in printed.err
+
+
+def test_a_last_line_that_may_be_incomplete_is_not_sampled(tmp_path):
+    (path := tmp_path / "sales.csv").write_text(f"{DAYS}2026-0")
+    table = f"CREATE TABLE sales WITH (connector = 'file', path = '{path}', follow = true)"
+    assert not Query(f"{table}; SELECT year(day) FROM sales").warnings
