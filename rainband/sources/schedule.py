@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import datetime, tzinfo
 from math import floor, inf
 from types import NoneType
 from typing import Any, Literal
@@ -37,13 +37,13 @@ class ScheduleSpout(SourceSpout[Model]):
         cron: str | None = None,
         *,
         every_s: Seconds | None = None,
-        zone: str = "UTC",
+        zone: str | tzinfo = "UTC",
         missed: Literal["all", "last"] = "all",
         of: type[Model] | None = None,
     ) -> None:
         if missed not in ("all", "last"):
             raise UsageError(f"ScheduleSpout: missed is {missed!r:.80}", 'Pass "all" or "last"')
-        timetable = Timetable(cron, in_seconds(every_s), zone)
+        timetable = Timetable(cron, in_seconds(every_s), str(zone))
         timetable.check()
         super().__init__(ScheduleSource(timetable, missed == "last"), outputs=["at"], of=of, event_time="at")
 
@@ -65,7 +65,7 @@ class Timetable:
             raise UsageError(f"ScheduleSpout: every_s is {self.every_s!r:.80}", "Pass at least 0.001 seconds")
         try:
             ZoneInfo(self.zone)
-        except (ZoneInfoNotFoundError, OSError, TypeError, ValueError):
+        except (ZoneInfoNotFoundError, OSError, ValueError):
             fix = 'Pass a name such as "Europe/Berlin"'
             raise UsageError(f"ScheduleSpout: zone is {self.zone!r:.80}, which is not a time zone", fix) from None
         fields = (self.cron or "").split()

@@ -62,7 +62,7 @@ class Tick:
 
 def test_the_time_is_in_its_zone_and_fills_a_model(cluster):
     builder = StreamBuilder("job")
-    ticks = builder.source(ScheduleSpout(every_s=1, zone="Europe/Berlin", of=Tick))
+    ticks = builder.source(ScheduleSpout(every_s=1, zone=BERLIN, of=Tick))
     ticks.map(lambda tick: tick.at.isoformat()).to("written", Written())
     cluster.submit(builder.create_topology()).wait_until(lambda _: written(), 5)
     assert written()[0] == ("1970-01-01T01:00:01+01:00",)
