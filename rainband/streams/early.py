@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from types import FunctionType
 from typing import Any
 
 from rainband import InvalidTopology, JoinBolt, Sink, WindowedBolt
@@ -18,12 +19,20 @@ Readers = Mapping[Step, Sequence[Step]]
 COUNTING_BOLTS = (Aggregate, Aggregating, AsofJoinBolt, JoinBolt, Lookup, PatternBolt, WindowedBolt)
 
 
+def reads_is_final(function: object) -> bool:
+    """Whether it is the field name "is_final", or a plain function that only returns that attribute."""
+    if isinstance(function, FunctionType):
+        code = function.__code__
+        return code.co_names == ("is_final",) and code.co_code == (lambda result: result.is_final).__code__.co_code
+    return field_read_by(function) == "is_final"
+
+
 def follow_results(step: Step, readers: Readers) -> list[Step]:
     """Return the step and those that get what it emits, up to a `filter("is_final")` or a user's bolt."""
     steps = [step]
     for source in steps:  # which grows
         for reader in () if isinstance(source, Write) else readers[source]:
-            keeps_finals = reader.method == "filter" and field_read_by(reader.function) == "is_final"
+            keeps_finals = reader.method == "filter" and reads_is_final(reader.function)
             if reader not in steps and not keeps_finals:
                 steps.append(reader)
     return steps

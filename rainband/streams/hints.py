@@ -67,7 +67,7 @@ def no_such_step(stream: object, name: str, hint: str = "") -> AttributeError:
         hint = MIGRATION
     elif not hint and (code := code_for(name)):
         hint = f"For example: {code}"
-    elif not hint and (close := get_close_matches(name, own, 1)):
+    elif not hint and (close := get_close_matches(name, own, 1, cutoff=0.7)):
         hint = f"Did you mean {close[0]}?"
     problem = f"'{type(stream).__name__}' object has no attribute {name!r}"
     return AttributeError(f"{problem}. {hint}" if hint and not name.startswith("_") else problem)

@@ -18,6 +18,7 @@ from rainband.streams.elements import VALUE, field_of, fields_of
 from rainband.streams.links import Reader
 from rainband.streams.program import Inlet
 from rainband.streams.steps import Shape
+from rainband.topology.row_times import accepts
 
 
 class ElementSpout(IterableSpout):
@@ -62,8 +63,14 @@ class ElementReader:
         return self.reader.read(row)
 
 
+def call_with_element(function: Any, element: Any) -> object:
+    return function(element)
+
+
 def with_event_time(spout: Any, event_time: object) -> Any:
     """Return a copy of the spout that has this `event_time`."""
+    if callable(event_time) and accepts(event_time, 1):  # an optional second parameter does not mean (values, stream)
+        event_time = partial(call_with_element, event_time)
     spout = copy(spout)
     if isinstance(spout, SourceSpout):
         spout._set_event_time(event_time)

@@ -174,3 +174,12 @@ def test_a_step_that_would_reorder_the_results_for_a_sink_with_a_key_is_refused(
 def test_mistakes(kind, early_s, problem):
     with pytest.raises(InvalidTopology, match=problem):
         windows_of([], kind, early_s).top(1)
+
+
+def test_a_function_counts_as_the_filter_if_it_only_reads_is_final():
+    results = windows_of([], Tumbling(10)).count()
+    results.filter(lambda update: update.is_final).key_by("key").sum("value")
+    results.builder.create_topology()
+    results.filter(lambda update: not update.is_final).key_by("key").max("value")
+    with pytest.raises(InvalidTopology, match="would count each early result"):
+        results.builder.create_topology()

@@ -76,3 +76,8 @@ def test_source_also_takes_a_field_unless_the_spout_can_have_no_times(tmp_path):
     changes = FileSpout(tmp_path / "*", format=Raw(), changes=True, follow=True)
     with pytest.raises(UsageError, match="changes have no event time"):
         StreamBuilder("edits").source(changes, event_time=len)
+
+
+def test_a_function_with_an_optional_parameter_gets_the_element_of_a_spout():
+    stream = StreamBuilder("edits").source(IterableSpout(ROWS), event_time=lambda row, field="at": int(row[field]))
+    assert starts(stream) == [60]

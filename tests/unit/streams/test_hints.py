@@ -160,3 +160,8 @@ def test_numbers_that_are_compared_as_text_are_reported_once(steps):
     for stream in (orders(of=Order), orders(["2025-01-02", "2025-01-10", "tea"])):
         steps(stream)
         assert notices(stream) == []
+
+
+def test_a_step_that_only_shares_some_letters_is_not_suggested():
+    with pytest.raises(AttributeError, match=r"no attribute 'split'$"):
+        StreamBuilder("words").source(["rain"]).split(bool)
