@@ -51,7 +51,7 @@ def wrapped(error, cause):
         (ExceptionGroup("calls", [KeyError(), refusal(410)]), {"KeyError", "410"}, set()),
         (ExceptionGroup("calls", [KeyError(), ConnectionError()]), set(), {"ConnectionError"}),
     ],
-    ids=repr,
+    ids=lambda value: repr(sorted(value) if isinstance(value, set) else value),
 )
 def test_what_is_suggested(error, gives_up_on, waits_out):
     assert (bad_row_entries(error), outage_entries(error)) == (gives_up_on, waits_out)
