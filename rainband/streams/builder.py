@@ -29,6 +29,7 @@ from rainband.streams.assembly import Assembly, inlet_of
 from rainband.streams.converting import ModelConverter
 from rainband.streams.early import check_early_results
 from rainband.streams.elements import fields_of
+from rainband.streams.functions import is_async
 from rainband.streams.hints import SOURCES, no_such_step, snake_case
 from rainband.streams.iterables import ElementReader, ElementSpout, shape_of, time_of_model, with_event_time
 from rainband.streams.lookups import Lookups
@@ -180,6 +181,8 @@ class StreamBuilder(TopologyBuilder):
         >>> list(run_stream(words.map(str.upper)))
         ['RAIN', 'SUN']
         """
+        if callable(event_time) and is_async(event_time):
+            raise InvalidTopology("source(): event_time cannot be async", "Define it with a plain def")
         placement = {"parallelism": parallelism, "cpu": cpu, "memory_mb": memory_mb, "resources": resources}
         spout_name = name or self.unused_name("source")
         stream = self._source(source, of, spout_name, placement, event_time)

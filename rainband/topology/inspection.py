@@ -158,6 +158,8 @@ def problems_of_event_time(event_time: object, fields: Collection[str]) -> list[
     event_time = field_of(event_time)
     if callable(event_time) and not (accepts(event_time, 1) or accepts(event_time, 2)):
         return ["event_time takes neither (row) nor (values, stream). In a class, define event_time(self, row)"]
+    if inspect.iscoroutinefunction(event_time):
+        return ["event_time cannot be async: define it with a plain def"]
     if event_time is None or callable(event_time) or event_time in fields:
         return []
     if isinstance(event_time, str):

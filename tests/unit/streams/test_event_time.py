@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from rainband import ReliableSpout, UsageError
+from rainband import InvalidTopology, ReliableSpout, UsageError
 from rainband.formats import Lines, Raw
 from rainband.sources import FileSpout, IterableSpout, PushSource
 from rainband.streams import StreamBuilder, run_stream
@@ -81,3 +81,17 @@ def test_source_also_takes_a_field_unless_the_spout_can_have_no_times(tmp_path):
 def test_a_function_with_an_optional_parameter_gets_the_element_of_a_spout():
     stream = StreamBuilder("edits").source(IterableSpout(ROWS), event_time=lambda row, field="at": int(row[field]))
     assert starts(stream) == [60]
+
+
+def test_an_async_function_is_refused():
+    async def time_of(edit):
+        return edit["at"]
+
+    with pytest.raises(InvalidTopology, match="event_time cannot be async"):
+        StreamBuilder("edits").source([{"at": 1}], event_time=time_of)
+
+    builder = StreamBuilder("edits")
+    spout = Edits()
+    spout.event_time = time_of
+    with pytest.raises(InvalidTopology, match="event_time cannot be async"):
+        run_stream(builder.source(spout))
