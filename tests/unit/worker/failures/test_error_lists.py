@@ -126,6 +126,7 @@ BAD, WAITS = ErrorKind.BAD_ROW, ErrorKind.OUTAGE
     ("error", "gives_up_on", "waits_out", "kind"),
     [
         (http(404), (HTTPStatus.NOT_FOUND,), (HTTPError,), BAD),
+        (ClientError("400", 400), (400,), (), ErrorKind.UNKNOWN),  # as for a HEAD request with an expired token
         (http(503), (HTTPError,), (503,), WAITS),
         (http(502), (503,), (504,), ErrorKind.NETWORK),
         (http(503), (503,), (), BAD),
