@@ -213,7 +213,7 @@ class Stream(Generic[T]):
 
         The results have the key None, and no key column. `early_s` works as in `KeyedStream.window`.
         """
-        return self.key_by(no_key).window(kind, lateness_s, early_s=early_s)
+        return self.key_by(no_key).window(kind, in_seconds(lateness_s), early_s=in_seconds(early_s))
 
     def enrich(
         self,
@@ -282,8 +282,9 @@ class Stream(Generic[T]):
             raise InvalidTopology(f"write() was given fields={fields!r:.80}", f"Write fields=[{fields!r:.80}]")
         name = name or self.builder.name_of_sink(sink, tuple(fields) or self.shape.fields)
         options = {"parallelism": parallelism, "cpu": cpu, "memory_mb": memory_mb, "resources": resources}
-        calls = {"after_failure": after_failure, "after_failure_on": after_failure_on, "call_timeout_s": call_timeout_s}
-        self._write(name, sink, fields, (), delivery, {**options, **calls, "takes_columns": True})
+        calls = {"after_failure": after_failure, "after_failure_on": after_failure_on}
+        timeout = {"call_timeout_s": in_seconds(call_timeout_s)}
+        self._write(name, sink, fields, (), delivery, {**options, **calls, **timeout, "takes_columns": True})
 
     def to(
         self,
