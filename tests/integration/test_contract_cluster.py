@@ -340,7 +340,9 @@ def test_a_program_that_uses_every_public_name() -> None:
     done = subprocess.run(script, env=environment(), capture_output=True, text=True, timeout=WAIT_S, check=False)
     # On a busy machine any call may be slow, and get that advice.
     complaints = [line for line in done.stderr.splitlines() if "blocked its whole worker" not in line]
-    assert (done.returncode, complaints) == (0, [])
+    # Each of its three clusters prints the error that it reports on purpose, once.
+    reported = ["everything: join: error (repeats are not shown)", "ValueError: the second one fails"]
+    assert (done.returncode, complaints) == (0, reported * 3)
     assert "gave up" in done.stdout
 
 
