@@ -3,10 +3,10 @@
 import asyncio
 from itertools import pairwise
 from types import SimpleNamespace
-from urllib.error import HTTPError
 
 import pytest
 
+from kit.http_errors import http_error
 from kit.timed_rows import CONFIG, now, timed_cluster, timed_rows, trickle
 from rainband import Bolt, FailTuple, InvalidTopology, MailboxBolt, Sink, State, StatefulBolt
 from rainband.streams import Latest, StreamBuilder, run_stream
@@ -132,8 +132,8 @@ def test_a_rollback_follows_each_bad_row_so_no_good_row_fails(cluster, step):
 def test_the_hook_runs_after_no_other_error(cluster):
     errors = {
         0: KeyError("n"),
-        1: HTTPError("/", 500, "failed", {}, None),
-        2: HTTPError("/", 401, "expired", {}, None),
+        1: http_error(500, "failed"),
+        2: http_error(401, "expired"),
         3: ExceptionGroup("calls", [KeyError("n"), ConnectionResetError()]),
         4: FailTuple("bad"),
     }

@@ -12,6 +12,7 @@ from urllib.error import HTTPError
 
 import pytest
 
+from kit.http_errors import http_error
 from kit.timed_rows import CONFIG, timed_cluster
 from rainband import Bolt, InvalidTopology, State, StatefulBolt, TopologyContext, UsageError
 from rainband.cli.failures import FirstErrors
@@ -85,7 +86,7 @@ def test_the_more_specific_class_wins_and_a_cause_only_makes_rows_wait():
 
 
 def http(status):
-    return HTTPError("/price", status, "refused", {}, None)
+    return http_error(status, "refused")
 
 
 class ClientError(Exception):
