@@ -129,6 +129,11 @@ def test_a_rollback_follows_each_bad_row_so_no_good_row_fails(cluster, step):
     assert DATABASE.hooks == DATABASE.errors
 
 
+def raise_planned(n):
+    if n in DATABASE.planned:
+        raise DATABASE.planned.pop(n)
+
+
 def test_the_hook_runs_after_no_other_error(cluster):
     errors = {
         0: KeyError("n"),
@@ -137,14 +142,9 @@ def test_the_hook_runs_after_no_other_error(cluster):
         3: ExceptionGroup("calls", [KeyError("n"), ConnectionResetError()]),
         4: FailTuple("bad"),
     }
-    raised = dict(errors)
-
-    def call(n):
-        if n in raised:
-            raise raised.pop(n)
-
+    DATABASE.planned = dict(errors)
     builder = StreamBuilder("job", CONFIG)
-    builder.source(range(5)).map(call, after_failure=rollback, after_failure_on=(401, ConnectionError))
+    builder.source(range(5)).map(raise_planned, after_failure=rollback, after_failure_on=(401, ConnectionError))
     cluster.submit(builder.create_topology()).wait_drained(30)
     assert DATABASE.hooks == [errors[2], errors[3]]
 
