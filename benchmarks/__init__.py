@@ -7,9 +7,11 @@
 - `throughput`, `latency`, `memory`, `startup`, `control`, `browsing`: the benchmarks. `catalogue`: their names.
   `trees` and `generator`: what runs in processes of its own.
 - `topologies/`: what they submit, written as a user would write it; its directory is the project that travels.
-- `everyday/`: three jobs in each of rainband's forms, beside Pathway and bytewax. `demo`: the CPU of the demo.
+- `steady/`: delay and CPU at steady rates and on a Kafka backlog, beside Quix Streams, bytewax and Pathway.
+- `everyday/`: three jobs in each of rainband's forms, beside Pathway and bytewax.
+- `scaling`: one to eight workers, beside the loops of `bare_workers`.
 - `compare`: rainband and the engines in `peers/` in turn, which import nothing of this. `uncompiled`: the plain files.
-- `report`, `pages`, `charts`: their results into docs/reference/benchmarks.md, whose text is in `page.md`.
+- `report`, `pages`: their results into docs/reference/benchmarks.md and the README, from `page.md` and `speed.md`.
 
 A benchmark checks what it counted against the truth; one whose counts are wrong raises `WrongCount` and fails.
 """

@@ -1,7 +1,7 @@
-"""docs/reference/benchmarks.md and its charts, made from page.md and the results of one run.
+"""docs/reference/benchmarks.md and the figures in the README, made from page.md, speed.md and the stored results.
 
-In page.md, `{scaling.cpu_2}` stands for that figure of that benchmark, and `{a.b / c.d}` for the ratio of two. The
-lines between `<!-- if a -->` and `<!-- end -->` appear only once that benchmark has been measured.
+In page.md, `{scaling.frames_per_s}` stands for that figure of that benchmark, and `{a.b / c.d}` for the ratio of two.
+The lines between `<!-- if a -->` and `<!-- end -->` appear only once that benchmark has been measured.
 `{runs}` stands for the table of when and how they were measured.
 """
 
@@ -15,22 +15,11 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
-from benchmarks.charts import Bar, bar_chart, short
-from benchmarks.scaling import WORKERS
-
 TEMPLATE = Path(__file__).with_name("page.md")
 OPTIONAL = re.compile(r"<!-- if (\S+) -->\n(.*?)<!-- end -->\n", re.DOTALL)
 PLACEHOLDER = re.compile(r"\{([^{}]+)\}")
-README_VERSION = re.compile(r"(?<=Measured with rainband )\S+")
-README_STEADY = re.compile(r"(\| median delay, share of a core \|.*\n\|-.*\n)(?:\|.*\n)+")
-README_STEADY_FORMS = {
-    "stream": "**rainband**, exactly once",
-    "quix-exactly-once": "Quix Streams, exactly once",
-    "stream-at-least-once": "**rainband**, at least once",
-    "quix": "Quix Streams, at least once",
-    "bytewax": "bytewax, at least once",
-    "pathway": "Pathway, at least once",
-}
+README_TEMPLATE = Path(__file__).with_name("speed.md")
+README_SECTION = re.compile(r"^## Speed\n.*?(?=\n^## )", re.DOTALL | re.MULTILINE)
 
 
 def page(template: str, results: Mapping[str, Any]) -> str:
@@ -53,20 +42,8 @@ def page(template: str, results: Mapping[str, Any]) -> str:
 
 
 def readme(text: str, results: Mapping[str, Any]) -> str:
-    """The README, with the table of steady rates and the version that it was measured with."""
-    if "steady" not in results:
-        return text
-    text = README_STEADY.sub(lambda table: table[1] + steady_rows(results["steady"]["forms"]), text)
-    return README_VERSION.sub(results["runs"]["steady"]["rainband"], text)
-
-
-def steady_rows(forms: Mapping[str, Any]) -> str:
-    rows = []
-    for form, label in README_STEADY_FORMS.items():
-        idle, *rates = forms[form]["by_rate"].values()
-        cells = [f"{rate['p50_ms']:,.0f} ms, {rate['cpu_percent']:.0f}%" for rate in rates]
-        rows.append(f"| {label} | {idle['cpu_percent']:.1f}% | {' | '.join(cells)} |\n")
-    return "".join(rows)
+    """The README, with the stored figures in its section on speed."""
+    return README_SECTION.sub(lambda _: page(README_TEMPLATE.read_text(), results), text)
 
 
 def table_of_runs(runs: Mapping[str, Any]) -> str:
@@ -93,10 +70,9 @@ def number(value: float) -> str:
     return short(value) if value >= 10_000 else f"{value:,.0f}" if value >= 100 else f"{value:.{2 + (value >= 1)}g}"
 
 
-def charts(results: Mapping[str, Any]) -> dict[str, str]:
-    """File name and SVG."""
-    costs = {f"{n} worker{'s' * (n > 1)}": results["scaling"]["rounds"][f"ns_per_word_{n}"] for n in WORKERS}
-    bars = [Bar(label, median(rounds), min(rounds), max(rounds), True) for label, rounds in costs.items()]
-    return {
-        "cost-by-workers.svg": bar_chart("Cost against workers", "CPU nanoseconds per word, median and range", bars)
-    }
+def short(value: float) -> str:
+    """1.23 M, 45.6 k, 789, 0.12."""
+    for unit, size in (("M", 1e6), ("k", 1e3)):
+        if value >= 0.9995 * size:  # which three digits round up to it
+            return f"{value / size:.3g} {unit}"
+    return f"{value:.3g}"

@@ -22,7 +22,8 @@ README = DOCS.with_name("README.md")
 
 # The name of each result in page.md, and the arguments that measure it.
 RUN = {
-    "steady": "steady",
+    "steady": "steady --only stream,stream-at-least-once,quix,quix-exactly-once,bytewax,pathway,loop",
+    "steady-more": "steady --only sql,sql-at-least-once,postgres,postgres-at-least-once",
     "setups": "steady-setups",
     "backlog": "kafka-backlog",
     "pace": "pace",
@@ -62,7 +63,7 @@ def measure_all(rounds: int, only: str, seconds: float | None = None) -> int:
     results = json.loads(RESULTS.read_text()) if RESULTS.exists() else {"runs": {}}
     failed = []
     for name in names:
-        has_windows = name in ("steady", "setups") or RUN[name] in BENCHMARKS
+        has_windows = name in ("steady", "steady-more", "setups") or RUN[name] in BENCHMARKS
         command = f"{RUN[name]} --seconds {seconds:g}" if seconds and has_windows else RUN[name]
         run = {"command": command, **machine(), "rounds": rounds, "was_idle": is_idle()}
         began = time.monotonic()
@@ -116,7 +117,5 @@ def machine() -> dict[str, str]:
 
 
 def write_page(results: dict[str, Any]) -> None:
-    for name, drawing in pages.charts(results).items():
-        RESULTS.with_name(name).write_text(drawing)
     (DOCS / "reference" / "benchmarks.md").write_text(pages.page(pages.TEMPLATE.read_text(), results))
     README.write_text(pages.readme(README.read_text(), results))

@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import json
-from xml.etree import ElementTree
 
 import pytest
 
 from benchmarks import report
-from benchmarks.charts import Bar, bar_chart, short
-from benchmarks.pages import TEMPLATE, page, readme
+from benchmarks.pages import TEMPLATE, page, readme, short
 from benchmarks.report import DOCS, RESULTS
 from benchmarks.results import KEYS, histogram, percentiles, result
 from benchmarks.throughput import words_of
@@ -70,9 +68,11 @@ def test_the_readme_names_the_version_that_was_measured() -> None:
     assert "Measured with rainband 9.8.7 on" in readme(report.README.read_text(), results)
 
 
-def test_charts_are_well_formed() -> None:
-    drawing = bar_chart("a < b", "per s", [Bar("x & y", 5.0, 1.0, 9.0, True), Bar("none", 0.0, 0.0, 0.0, False)])
-    ElementTree.fromstring(drawing)
+def test_every_benchmark_on_the_page_names_its_release() -> None:
+    template = TEMPLATE.read_text()
+    measured_for_each_release = {"steady", "backlog", "everyday", "peers", "unacked", "scaling"}
+    for name in json.loads(RESULTS.read_text())["runs"].keys() - measured_for_each_release:
+        assert f"{{runs.{name}.rainband}}" in template
 
 
 @pytest.mark.parametrize(
