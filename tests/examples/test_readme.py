@@ -40,9 +40,11 @@ def test_the_table_of_speed_has_the_stored_results():
     results = json.loads((ROOT / "docs" / "benchmarks" / "results.json").read_text())
     assert f"Measured with rainband {results['runs']['steady']['rainband']} " in README
 
-    cells = []
-    for form in ("stream", "quix-exactly-once", "stream-at-least-once", "quix", "bytewax", "pathway"):
-        idle, *busy = results["steady"]["forms"][form]["by_rate"].values()
-        cells.append(f"{idle['cpu_percent']:.1f}%")
-        cells += [f"{figures['p50_ms']:,.0f} ms, {figures['cpu_percent']:.0f}%" for figures in busy]
-    assert re.findall(r"(?<=\| )\d[^|]*%(?= \|)", README) == cells
+    forms = ("stream-at-least-once", "bytewax", "pathway", "quix")
+    steady = [results["steady"]["forms"][form]["by_rate"]["1000"] for form in (*forms, "stream", "quix-exactly-once")]
+    cells = re.findall(r"\| ([\d,.]+) ms, ([\d.]+)%", README)
+    shown = [float(figure.replace(",", "")) for cell in cells for figure in cell]
+    assert shown == pytest.approx([each[name] for each in steady for name in ("p50_ms", "cpu_percent")], rel=0.005)
+
+    backlog = [results["backlog"]["forms"][form]["cpu_us_per_row"] for form in forms]
+    assert list(map(float, re.findall(r"\| ([\d.]+) µs", README))) == pytest.approx(backlog, rel=0.005)
