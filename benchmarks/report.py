@@ -8,8 +8,11 @@ import platform
 import subprocess
 import sys
 import time
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
+
+import psutil
 
 from benchmarks import pages, stores
 from benchmarks.catalogue import BENCHMARKS
@@ -102,11 +105,12 @@ def measure(arguments: list[str], rounds: int) -> Any:
 def machine() -> dict[str, str]:
     """Where and with what it was measured."""
     cpu = "unknown"
-    for line in Path("/proc/cpuinfo").read_text().splitlines():
-        if line.startswith("model name"):
-            cpu = line.partition(":")[2].strip()
-    cores = sum(line.startswith("processor") for line in Path("/proc/cpuinfo").read_text().splitlines())
-    memory = int(Path("/proc/meminfo").read_text().split()[1]) / 1e6
+    with suppress(FileNotFoundError):  # only Linux has it
+        for line in Path("/proc/cpuinfo").read_text().splitlines():
+            if line.startswith("model name"):
+                cpu = line.partition(":")[2].strip()
+    cores = psutil.cpu_count()
+    memory = psutil.virtual_memory().total / 1024e6
     return {
         "date": datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%d"),
         "cpu": f"{cores} × {cpu}",

@@ -29,7 +29,7 @@ def expected_build() -> str:
 DURATIONS = " --durations=25" if IN_CI else ""
 PLAIN = f"env RAINBAND_EXPECT=pure PYTHONPATH={shlex.quote(str(ROOT))} {BIN}/python -m pytest -q{DURATIONS}"
 BUILT = f"env RAINBAND_EXPECT={expected_build()} {BIN}/python -P -m pytest -q{DURATIONS}"
-ON_NEWEST = PLAIN.replace(BIN, ".venv/newest/bin")
+ON_NEWEST = PLAIN.replace(f"{BIN}/python", ".venv/newest/bin/python tools/as_mac_user.py")
 BY_TEST = f"-n {JOBS} --dist worksteal"
 BY_FILE = f"-n {JOBS} --dist loadfile"  # the tests of a file share their servers
 LONG = "env RAINBAND_LONG=1"

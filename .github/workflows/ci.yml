@@ -14,12 +14,15 @@ env:
 
 jobs:
   test:
-    runs-on: ubuntu-latest
+    runs-on: ${{ matrix.os }}
     timeout-minutes: 30
     strategy:
       fail-fast: false
       matrix:
+        os: [ubuntu-latest]
         python: ["3.11", "3.12", "3.13", "3.14"]
+        include:
+          - {os: macos-latest, python: "3.14"}
     steps:
       - uses: actions/checkout@v4
       - uses: actions/setup-python@v5
@@ -40,7 +43,8 @@ jobs:
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0
-      - run: git config --global --add safe.directory "$PWD"
+      # Both git and tools/as_mac_user.py need the checkout to belong to the user who runs them.
+      - run: chown -R root:root .
       - run: apt-get update && apt-get install -y python3-dev python3-venv default-jdk-headless maven
       - uses: mamba-org/setup-micromamba@v2
         with:

@@ -107,10 +107,10 @@ def test_a_sink_says_how_its_rows_replace_and_delete_earlier_ones():
 
 
 def test_the_outline_is_stored_without_changing_the_digest_and_without_the_text():
-    plan = Query(f"{SHOP} -- private").topology().plan
+    plan = Query(f"{SHOP} -- a remark").topology().plan
     bare = msgspec.structs.replace(plan, outline=msgspec.UNSET)
     assert Plan.decode(plan.encode()).outline == plan.outline
-    assert ("outline" in msgspec.msgpack.decode(bare.encode()), b"private" in plan.encode()) == (False, False)
+    assert ("outline" in msgspec.msgpack.decode(bare.encode()), b"a remark" in plan.encode()) == (False, False)
     assert (Plan.decode(bare.encode()).labels, bare.digest()) == ({}, plan.digest())
 
 

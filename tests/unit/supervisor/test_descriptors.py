@@ -12,8 +12,10 @@ from rainband.supervisor import ports, processes
 from rainband.supervisor.processes import ProcessIdentity, identify
 
 NOBODY = ProcessIdentity(2**30, 1, "boot")
+reads_proc = pytest.mark.skipif(not processes.LINUX, reason="elsewhere psutil needs no descriptor")
 
 
+@reads_proc
 def test_a_look_at_a_process_says_nothing() -> None:
     identity = identify(os.getpid())
     assert identity is not None
@@ -23,6 +25,7 @@ def test_a_look_at_a_process_says_nothing() -> None:
     assert processes.take_sample(identity, 1) is not None
 
 
+@reads_proc
 def test_what_cannot_be_listed_is_not_waited_for() -> None:
     with without_descriptors():
         processes._kill_session(NOBODY)
