@@ -174,12 +174,12 @@ def _watch(running: Running, demo: DemoRun, counts: Path, kill: str | None, disp
         while True:
             statistics = running.statistics()
             demo.update(statistics)
-            done = demo.total_lines if statistics.drained else min(statistics.acked, demo.total_lines)
-            if not top or statistics.drained or clock.now() - top_at >= TOP_S:
-                top, top_at = read_counts(counts, TOP, wait_s=0.1) or top, clock.now()
-            display.progress(done, top)
             if statistics.drained:
+                display.progress(demo.total_lines, read_counts(counts, TOP), is_final=True)
                 return
+            if not top or clock.now() - top_at >= TOP_S:
+                top, top_at = read_counts(counts, TOP, wait_s=0.1) or top, clock.now()
+            display.progress(min(statistics.acked, demo.total_lines), top)
             if demo.killed and not demo.is_whole:
                 _notice_recovery(statistics, demo, display, clock)
             if kill and demo.kills and demo.split >= demo.kills[0] * demo.total_lines:
@@ -224,7 +224,10 @@ def _prove(demo: DemoRun, files: list[str], counts: Path, display: Display, as_j
     result = json.loads(run_script(Path(truth.__file__), str(counts), *files))
     shares = demo.shares()
     rate = result["words"] / max(demo.seconds, 0.001)
-    display.line("counted", f"{result['words']:,} words in {demo.seconds:.1f} s, {rate:,.0f} words/s")
+    included = f"the workers' start{', the recoveries' if demo.killed else ''} and the writes to SQLite"
+    display.line(
+        "counted", f"{result['words']:,} words in {demo.seconds:.1f} s, {rate:,.0f} words/s, including {included}"
+    )
     for share in shares:
         killed = ", killed" if share["killed"] else ""
         display.line(

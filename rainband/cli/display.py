@@ -53,17 +53,19 @@ class Display:
             yield
         self.live = None
 
-    def progress(self, done: int, words: Sequence[tuple[str, int]]) -> None:
-        """Report that `done` lines are acked. `words` are the most frequent ones so far."""
+    def progress(self, done: int, words: Sequence[tuple[str, int]], is_final: bool = False) -> None:
+        """Report that `done` lines are acked. `words` are the most frequent ones, and lag behind until `is_final`."""
         if self.quiet:
             return
         if self.live is not None and self.bar is not None:
             self.bar.update(self.bar.task_ids[0], completed=done)
             self.live.update(_picture(self.bar, words))
-        elif (step := PLAIN_LINES * done // max(1, self.total)) > self._reported:
-            self._reported = step
+        elif is_final:
             top = "  ".join(f"{word} {count:,}" for word, count in words[:5])
-            print_text(f"{'lines':<9} {done:,} of {self.total:,} acked; top words: {top}")
+            self.line("lines", f"{done:,} of {self.total:,} counted; top words: {top}")
+        elif self._reported < (step := PLAIN_LINES * done // max(1, self.total)) < PLAIN_LINES:
+            self._reported = step
+            self.line("lines", f"{done:,} of {self.total:,} read")
 
     def pause(self, seconds: float = REFRESH_S) -> None:
         """Wait until it is time to call `progress` again."""
