@@ -11,7 +11,8 @@ Invariants
 - Slow is not dead: a worker is replaced only if it is stopped, or if it neither makes progress nor uses the CPU.
 
 Used by the command line and LocalCluster(processes=True). Workers and Nimbus are other processes, and this package
-communicates with them only through messaging. No other package starts processes or asks psutil about them.
+communicates with them only through messaging. No other package starts workers or daemons. `editor` and `storm` start
+processes of their own, such as previews and shell components.
 
 `core.py` decides for the whole supervisor and `slot.py` for one slot; the daemon and the simulator carry out the
 decisions. An exit is noticed at once through a pidfd; where Python or the kernel has none, a thread polls every 50 ms.

@@ -18,9 +18,9 @@ there are no queues between threads and no locks. The folders follow the path of
     checkpointing/  takes checkpoints, restores from them, and keeps state on disk within a memory budget
     process/        the operating system process around the worker: arguments, supervisor, log
 
-Each folder imports only those above it. `wiring.py` connects the tasks according to the assignment, and reconnects them
-when it changes. `lifecycle.py` calls open, prepare, close and so on. `watermarks.py` advances event time, and
-`shell.py` obeys the supervisor.
+At run time, each folder imports only those above it. Imports under `TYPE_CHECKING` may go either way.
+`wiring.py` connects the tasks according to the assignment, and reconnects them when it changes. `lifecycle.py` calls
+open, prepare, close and so on. `watermarks.py` advances event time, and `shell.py` obeys the supervisor.
 
 Invariants
 - An executor runs only while all its targets have room. Acks, credit and control messages need no room. So an acyclic
