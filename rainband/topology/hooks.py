@@ -42,6 +42,7 @@ class EngineHooks(Protocol):
     _has_step_timeouts: bool  # one of its fused steps has a `call_timeout_s`
     _is_running_aggregate: Callable[[], bool]  # it emits each key's new total, so a replay ends with the same one
     _is_split_off: bool  # it runs functions that were once fused into the keyed step before it
+    _is_sql: bool  # it is part of a query, so it sizes its own batches, and advice on it must be in terms of SQL
     _keeps_rows: bool  # its results depend on earlier rows
     _only_reads_fields: Callable[[], bool]  # no user code makes its values, so a local run need not check them
     _option_hooks: tuple[Hook, ...]  # the functions that it was given as `after_failure`

@@ -71,7 +71,7 @@ def with_tallies(statistics: Statistics, tallies: Mapping[str, Tally], plan: Pla
             lateness_needed_s=needed_s,
             got_replays=got_replays(name, tallies, plan),
             replays_late_for=waiting_from(name, plan) if tally.dead_letters else (),
-            is_sql=plan.components[name].type_name.startswith("rainband.sql."),
+            is_sql=plan.components[name].is_sql,
         )
     whole = sum(tallies.values(), Tally())
     return msgspec.structs.replace(

@@ -123,6 +123,7 @@ class FailuresOperator(Operator):
 class KeepFailures(StatefulBolt, operator=FailuresOperator):
     """If it `waits_for_commit`, a failure is final when its source transaction is. `saved` counts like `count`."""
 
+    _is_sql = True
     failed = ListState[tuple[Any, ...]]()
     count = State(0)
     saved = State(0)

@@ -14,6 +14,8 @@ from rainband.sql.plan import Static, Table
 class ReadsTables:
     """The base of the components of a query that read the tables of connectors."""
 
+    _is_sql = True
+
     def _connector_tables(self) -> Iterable[Table]:
         raise NotImplementedError
 

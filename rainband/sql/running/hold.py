@@ -69,6 +69,7 @@ class StageOperator(Operator):
 
 
 class StageBolt(StatefulBolt):
+    _is_sql = True
     outputs = {"default": RELEASE, MISSED: MISSED_FIELDS}
 
     def __init__(self, holding: Holding, buckets: int, lateness_s: float) -> None:

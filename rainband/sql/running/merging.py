@@ -26,6 +26,7 @@ class Merge(StatefulBolt):
     `inserts` are by the component that emits their rows, and `marks` are those of a deletion for the sink.
     """
 
+    _is_sql = True
     standing = State[dict[str, Row]]({})  # by component, oldest first
 
     def __init__(self, inserts: Mapping[str, Insert], outputs: Sequence[str], marks: Mapping[str, Any]) -> None:

@@ -245,6 +245,8 @@ class TransactionSpout(ReadsTables, SourceSpout):
 class ByTable(Bolt):
     """Gives each table a stream of its own, as its own spout would."""
 
+    _is_sql = True
+
     def __init__(self, tables: Iterable[str]) -> None:
         self.outputs = {START: ("bucket", "at"), COMMIT: ("signal",), **dict.fromkeys(tables, BATCH)}
 
@@ -263,6 +265,7 @@ class ByTable(Bolt):
 class TransactionSink(Sink):
     """Writes all tables. `sinks` describe them, each by the component that emits its rows."""
 
+    _is_sql = True
     blocking = True
     _commits_atomically = True
 

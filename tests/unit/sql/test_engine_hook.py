@@ -1,0 +1,36 @@
+"""The engine recognizes the components of a query, also in the plans of earlier releases."""
+
+import importlib
+import pkgutil
+
+import msgspec
+
+from rainband import Bolt, Sink, Spout, StatefulBolt
+from rainband.sql import Query, running
+from rainband.topology.plan import ComponentPlan
+
+SCRIPT = """
+CREATE TABLE orders (item TEXT) WITH (connector = 'generated');
+SELECT item, count(*) FROM orders GROUP BY item
+"""
+
+
+def test_every_component_of_sql_has_the_hook():
+    listed = pkgutil.iter_modules(running.__path__, f"{running.__name__}.")
+    modules = [importlib.import_module(module.name) for module in listed]
+        importlib.import_module(f"{running.__name__}.{name}") for _, name, _ in pkgutil.iter_modules(running.__path__)
+    ]
+    classes = [value for module in modules for value in vars(module).values() if isinstance(value, type)]
+    components = {kind for kind in classes if issubclass(kind, (Spout, Bolt, StatefulBolt, Sink))}
+    with_hook = {kind for kind in components if getattr(kind, "_is_sql", False)}
+    assert with_hook == {kind for kind in components if kind.__module__.startswith(running.__name__)} != set()
+
+
+def test_a_plan_of_an_earlier_release_has_the_same_sql_components():
+    components = Query(SCRIPT).topology().plan.components.values()
+    assert {component.is_sql for component in components} == {True, False}
+    for component in components:
+        stored = msgspec.to_builtins(component)
+        del stored["has_sql_hook"]
+        assert msgspec.convert(stored, ComponentPlan).is_sql == component.is_sql
+        assert msgspec.structs.replace(component, type_name="moved:Step").is_sql == component.is_sql
