@@ -307,6 +307,7 @@ class WorkerHeartbeat(Record, frozen=True):
     disk_full: bool | None = None  # whether that is the cause of its `write_error`
     fruitless_crashes: int = 0  # how many of the last `failures` came before any row was known to be completed
     hung_in: str = ""  # the component that did not load in time, if that was the last of the `failures`
+    no_reuse_until: float = 0.0  # sent with `ended_generation`, for the field of the same name in the assignment
 
 
 class DiskSpace(Record, frozen=True):

@@ -85,6 +85,7 @@ class Assignment(Record, frozen=True):
     on_hold: bool = False  # a restored copy that has never been active: see `nimbus/checkpointing/lineage.py`
     gap_mark: str = ""  # a file that workers store before they act on a checkpoint: see Nimbus's `manifests.py`
     is_own_savepoint: bool = False  # `checkpoint` was made of one of this run's, whose folder must therefore exist
+    no_reuse_until: float = 0.0  # until this wall time, generations start in new processes: see the worker's `reuse.py`
 
     def slots(self) -> list[Slot]:
         """Slots in use, sorted."""

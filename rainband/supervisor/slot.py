@@ -158,6 +158,7 @@ class WorkerExited:
     never_ran: bool = False
     in_row: bool = False  # it was executing a row, which is a suspect now
     has_completed_rows: bool = False  # before that row, in each component that had begun one
+    is_planned: bool = False  # it has asked for a new process, which is no crash
 
 
 @dataclass(frozen=True, slots=True)
@@ -417,6 +418,12 @@ def _died(slot: SlotState, event: WorkerExited, now: float, limits: SlotTimeouts
     ran = slot.state is SlotPhase.RUNNING
     # A worker that had run for a while and was killed from outside is not to blame.
     forgiven = ran and (lived >= limits.healthy_s or (event.from_outside and lived >= limits.blameless_s))
+    if event.is_planned:
+        line = LogLine(f"worker {slot.pid} of {slot.topology} has asked for a new process; restarting now")
+        if forgiven:
+            slot = replace(slot, crashes=0, row_crashes=0, fruitless_crashes=0)
+        slot, actions = _start(replace(slot, pid=0))
+        return slot, (line, *actions)
     before = 0 if forgiven else slot.crashes
     # A start that has hung has waited long enough. The short pause lets Nimbus see that the slot has no worker.
     wait = _backoff(1 if lived >= limits.healthy_s else before, limits) if before else 0.0

@@ -20,7 +20,7 @@ import msgspec
 
 from rainband.errors import Refused
 from rainband.host.directories import forget_executing, read_plan, stacks_path, was_executing, was_unproven
-from rainband.host.exit_codes import NEVER_RAN_CODE
+from rainband.host.exit_codes import NEVER_RAN_CODE, NEW_PROCESS_CODE
 from rainband.host.heartbeat_budget import ERRORS_BYTES_MAX, PositionTurns, first_errors, share_positions
 from rainband.host.loop_progress import LoopProgress
 from rainband.host.messages import (
@@ -359,7 +359,8 @@ class SlotController:
         self.progress = self.liveness = self.stacks = self.load = None
         self.blocked_by = 0
         # Look now, because the state changes below.
-        expected = self.slot.state is SlotPhase.STOPPING
+        is_planned = end.code == NEW_PROCESS_CODE
+        expected = is_planned or self.slot.state is SlotPhase.STOPPING
         if not expected and (self.beat is None or self.beat.pid != pid or self.beat.state is not WorkerState.CRASHED):
             # A worker that crashes by itself sends its own report, which says more than its exit code.
             patience_s = LAST_BEAT_S if end.code in CRASHED_CODES else 0.0
@@ -373,7 +374,8 @@ class SlotController:
         in_row = not never_ran and self._was_executing()
         has_completed_rows = in_row and not self._was_unproven()
         # This announces the death, and may start the next worker.
-        self.feed(slot.WorkerExited(pid, end.cause, from_outside, never_ran, in_row, has_completed_rows), now)
+        exited = slot.WorkerExited(pid, end.cause, from_outside, never_ran, in_row, has_completed_rows, is_planned)
+        self.feed(exited, now)
         # The state machine needed the record to announce the death. It may also have started the next worker.
         if self.process is None:
             self._remember(None)

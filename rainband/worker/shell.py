@@ -34,6 +34,7 @@ class WorkerShell:
 
     `send_heartbeat(now)` sends that of the current worker. It is called at least every `beat_s` seconds.
     At a fast pace, `send_part` sends each part of a checkpoint without a heartbeat.
+    If `may_reuse` refuses the assignment of a new generation, the shell stops with `needs_new_process`.
     """
 
     worker: Worker
@@ -44,7 +45,10 @@ class WorkerShell:
         send_heartbeat: Callable[[float], None],
         beat_s: float,
         send_part: Callable[[CheckpointPart], object] | None = None,
+        may_reuse: Callable[[Assignment], bool] = lambda assignment: True,
     ) -> None:
+        self.may_reuse = may_reuse
+        self.needs_new_process = False
         self.send_part = send_part
         self.make_worker = make_worker
         self.send_heartbeat = send_heartbeat
@@ -71,6 +75,8 @@ class WorkerShell:
     def obey(self, message: object, now: float) -> Answer | None:
         """Carry out a message of the supervisor. Returns the answer, if it is a question that the worker can answer."""
         self.is_answered |= isinstance(message, Assign | Stop)
+        if self.needs_new_process:  # the message is meant for a generation that this worker is not in
+            return None
         if not isinstance(message, CheckpointDone):  # which is repeated with each heartbeat
             self.worker.loop.note_work(now)
         if isinstance(message, Assign):
@@ -99,6 +105,10 @@ class WorkerShell:
         self.beat_at = now  # Nimbus waits until every worker has reported that it knows the assignment
         has_tasks = bool(assignment.on(self.worker.slot))
         if has_tasks and assignment.generation > self.worker.assignment.generation:
+            if not self.may_reuse(assignment):
+                self.needs_new_process = True
+                self.stop_at_once(now)
+                return
             survivors = self.worker.retire(assignment, now)
             # The next generation counts from zero, so report the last counts of this one.
             self.beat(now)
@@ -151,7 +161,9 @@ class WorkerShell:
         self.beat(now)
 
 
-def waiting_for_generation(assignment: Assignment, slot: Slot, pid: int, incarnation: int) -> WorkerHeartbeat:
+def waiting_for_generation(
+    assignment: Assignment, slot: Slot, pid: int, incarnation: int, no_reuse_until: float = 0.0
+) -> WorkerHeartbeat:
     """Asks Nimbus for a new generation, because another process has run on this slot in the current one.
 
     A new process starts from the last checkpoint, but in that generation the other workers have continued since then.
@@ -165,4 +177,5 @@ def waiting_for_generation(assignment: Assignment, slot: Slot, pid: int, incarna
         WorkerState.STARTING,
         epoch=assignment.epoch,
         ended_generation=assignment.generation,
+        no_reuse_until=no_reuse_until,
     )

@@ -124,3 +124,22 @@ def test_a_row_that_kills_its_process_is_a_dead_letter_without_state(cluster: Ar
     statistics = running.statistics()
     assert (statistics.acked, statistics.restarts) == (499, 3)
     running.kill(wait_s=0)
+
+
+def test_two_hosts_recover_although_prepare_works_only_once_in_a_process(cluster: Arena, tmp_path: Path) -> None:
+    topology = load_topology(PROJECT / "once.py", "topology", [str(tmp_path / "starts")])
+    running = cluster.client.submit(topology, project=PROJECT)
+
+    def generations():
+        return [worker.generation for worker in running.statistics().workers if worker.state == "RUNNING"]
+
+    wait(lambda: generations() == [0, 0], 30.0)
+    assert all(cluster.homes(name) for name in cluster.names[1:])
+    kill_at_once([min(cluster.workers().values())])
+    wait(lambda: generations() == [2, 2], 60.0, cluster.worker_logs)
+    (tmp_path / "starts.end").touch()
+    wait(lambda: [running.state("count", key) for key in "abcd"] == [{"count": 100}] * 4, 30.0)
+    errors = running.errors()
+    assert sum(error.count for error in errors if "registered already" in error.error) == 1
+    assert any("functools.cache" in error.error for error in errors)
+    assert not any("exit code" in error.error for error in errors)

@@ -60,6 +60,7 @@ class Host:
         self.powered = True
         self.has_deadly_rows = False  # each crash here leaves the record of a row
         self.crashes_at_every_row = False
+        self.reopening_error: Exception | None = None  # what `prepare` raises in a process that has run it before
         self.hanging_component = ""  # whose prepare never returns here
         self.bad_until = self.full_until = 0.0
         self.memory = SupervisorMemory(name, "token", ports)

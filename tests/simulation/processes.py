@@ -11,13 +11,14 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from rainband.host.exit_codes import NEVER_RAN_CODE
+from rainband.host.exit_codes import NEVER_RAN_CODE, NEW_PROCESS_CODE
 from rainband.host.messages import Assign, HeartbeatMessage, Hello, Loading, PartWritten, Stop, ToWorker
 from rainband.records.checkpoints import CheckpointPart
 from rainband.records.heartbeats import WorkerState
 from rainband.records.placement import Assignment, Slot
 from rainband.supervisor.processes import ProcessExit, ProcessIdentity
 from rainband.worker.flow.edge_ids import EdgeIdGenerator
+from rainband.worker.process.reuse import ProcessReuse
 from rainband.worker.shell import WorkerShell, waiting_for_generation
 from rainband.worker.spouts.local_spout import LocalSpout
 from rainband.worker.surroundings import Surroundings
@@ -97,7 +98,8 @@ class WorkerProcess:
         self.sent: list[ToWorker] = []  # by the supervisor, and on the way
         self.said: list[ToWorker] = []
         self.greeted = 0
-        self.shell = WorkerShell(self._make_worker, self._send_heartbeat, BEAT_S, self._send_part)
+        self.reuse = ProcessReuse(host.files.topologies / topology_id, port, host.clock)
+        self.shell = WorkerShell(self._make_worker, self._send_heartbeat, BEAT_S, self._send_part, self.reuse.allows)
         self.asking_until = 0.0
         self.exit = ProcessExit(None, "", False)
         self.is_closed = False
@@ -178,7 +180,7 @@ class WorkerProcess:
             return True
         if self.host.entered.get((self.topology_id, self.port), -1) < assignment.generation:
             return False
-        beat = waiting_for_generation(assignment, self.slot, self.pid, self.incarnation)
+        beat = waiting_for_generation(assignment, self.slot, self.pid, self.incarnation, self.reuse.forbidden_until())
         self.greet()
         if self.host.supervisor is not None:
             self.host.supervisor.told(self.port, HeartbeatMessage(beat))
@@ -192,16 +194,22 @@ class WorkerProcess:
         files = None
         if isinstance(oracle, StateOracle):
             self.host.entered[self.topology_id, self.port] = assignment.generation
+            self.reuse.generations += 1
             oracle.enters(self.address, assignment)
             files = SimStateFiles(oracle.files, self.world.after, lambda: self.alive, self.incarnation)
             files.is_full = lambda: self.world.time < self.host.full_until
             if load.plan.moves_state:
                 self.host.state_files.append(files)
 
+        def refuse_to_prepare(context: object) -> None:
+            raise self.host.reopening_error
+
         def load_component(component: str) -> Any:
             instance = load.load(component)
             if files is not None:
                 instance.oracle = oracle
+            if self.host.reopening_error and self.reuse.generations > 1:
+                instance.prepare = refuse_to_prepare
             return instance
 
         assert self.network is not None
@@ -262,6 +270,7 @@ class WorkerProcess:
             self.kill(from_outside=False, cause="killed by SIGILL")
             return
         if worker.state is WorkerState.CRASHED:
+            self.reuse.note_error(worker.lifecycle.open_error)
             self.shell.beat(now)
             self.end(NEVER_RAN_CODE if self.passes == 1 else 1, "exit code")
             return
@@ -269,7 +278,8 @@ class WorkerProcess:
         if worker.state is not before and not self.shell.is_answered:
             self.asking_until = now + ANSWER_S
         if self.alive and self.shell.is_finished(now):
-            self.end(0, "exit code 0")
+            code = NEW_PROCESS_CODE if self.shell.needs_new_process else 0
+            self.end(code, f"exit code {code}")
         if self.alive:
             until = min(deadline, self.shell.beat_at, self.shell.stop_at, now + BEAT_S)
             self.wake(until - self.host.clock.offset)
@@ -359,7 +369,7 @@ class WorkerProcess:
 
     def end(self, code: int, cause: str) -> None:
         """It ends by itself."""
-        if code == 0 and self.worker is not None:
+        if code in (0, NEW_PROCESS_CODE) and self.worker is not None:
             self.shell.stop(self.host.clock.now())
             self.is_closed = True
         self._gone(ProcessExit(code, cause, False))

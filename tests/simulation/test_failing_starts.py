@@ -106,3 +106,18 @@ def test_a_worker_whose_crashes_follow_it_moves_once_and_blames_no_host():
     assert story.entry.where == after_one_move
     assert "bad_host" not in story.findings()
     story.finish()
+
+
+def test_all_hosts_recover_in_new_processes_once_a_prepare_has_failed_in_a_reused_one():
+    story = HostStory(**SHARED)
+    for host in story.world.hosts:
+        host.reopening_error = ValueError("Trouble: rows_total is registered already")
+    first = story.entry.assignment.generation
+    story.strike("kill_worker")
+    story.wait(8)
+    assert story.entry.assignment.generation == first + 2
+    assert story.ask(GetStatistics("t0")).workers_running == 2
+    story.strike("kill_worker")
+    story.wait(8)
+    assert story.entry.assignment.generation == first + 3
+    story.finish()

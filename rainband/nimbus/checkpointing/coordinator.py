@@ -88,7 +88,7 @@ class CheckpointCoordinator:
             last = self._topologies.last_checkpoint(entry)
             # What came before a savepoint belongs to other tasks or hosts.
             goes_back = worker.is_damaged and last is not None and not last.plan
-            self.begin_generation(entry, known.before_damage() if goes_back else last, wall)
+            self.begin_generation(entry, known.before_damage() if goes_back else last, wall, worker.no_reuse_until)
         elif self._add_part(topology, slot, worker.part, now, wall) and self.is_durable(topology):
             self._topologies.to_notify |= entry.supervisors
 
@@ -109,8 +109,10 @@ class CheckpointCoordinator:
         if topology is not None and self.is_durable(topology):
             self._confirm(topology, now)
 
-    def begin_generation(self, entry: TopologyEntry, checkpoint: Checkpoint | None, wall: float) -> None:
-        new = assignments.with_new_generation(entry, checkpoint, self._topologies.epoch)
+    def begin_generation(
+        self, entry: TopologyEntry, checkpoint: Checkpoint | None, wall: float, no_reuse_until: float = 0.0
+    ) -> None:
+        new = assignments.with_new_generation(entry, checkpoint, self._topologies.epoch, no_reuse_until)
         if self._topologies.try_write(entry, new):
             # `rainband checkpoints` shows why no checkpoint followed for a while.
             self._topologies.by_id[entry.topology_id].checkpoints.restarted(wall)

@@ -70,6 +70,7 @@ def with_schedule(
         on_hold=row.on_hold,
         gap_mark=mark_of(entry),
         is_own_savepoint=is_own_savepoint(entry, checkpoint),
+        no_reuse_until=0.0 if old is None else old.no_reuse_until,
     )
     if entry.plan.has_state:
         # If any executor moves, all workers restart from the checkpoint, because its state belongs to one moment.
@@ -157,7 +158,9 @@ def with_failure(entry: TopologyEntry, failure: str, epoch: int) -> TopologyEntr
     return with_new_status(entry.with_row(status=status, resume=TopologyStatus.INACTIVE, failure=failure), epoch)
 
 
-def with_new_generation(entry: TopologyEntry, checkpoint: Checkpoint | None, epoch: int) -> TopologyEntry:
+def with_new_generation(
+    entry: TopologyEntry, checkpoint: Checkpoint | None, epoch: int, no_reuse_until: float = 0.0
+) -> TopologyEntry:
     """Make all workers restart from the last checkpoint."""
     old = entry.assignment
     assert old is not None
@@ -166,6 +169,7 @@ def with_new_generation(entry: TopologyEntry, checkpoint: Checkpoint | None, epo
         version=old.version + 1,
         epoch=epoch,
         generation=old.generation + 1,
+        no_reuse_until=max(old.no_reuse_until, no_reuse_until),
         checkpoint=checkpoint,
         tallies=tallies_at(checkpoint),
         on_hold=entry.row.on_hold,

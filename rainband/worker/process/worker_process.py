@@ -11,6 +11,7 @@ It exits in these cases:
 - The supervisor sends Stop. SIGTERM means the same: finish all pending tuples, then close.
 - It could not start, because user code cannot be imported or raised in open or prepare. The exit code is then 70, which
   tells the supervisor that no tuples were lost with it.
+- The next generation needs a new process (see reuse.py). The exit code is then 93.
 """
 
 from __future__ import annotations
@@ -50,7 +51,7 @@ from rainband.host.directories import (
     read_assignment,
     read_plan,
 )
-from rainband.host.exit_codes import NEVER_RAN_CODE
+from rainband.host.exit_codes import NEVER_RAN_CODE, NEW_PROCESS_CODE
 from rainband.host.heartbeat_budget import first_errors
 from rainband.host.loop_progress import LoopProgress
 from rainband.host.messages import Assign, HeartbeatMessage, Hello, Loading, PartWritten, StillRestoring, Stop
@@ -80,6 +81,7 @@ from rainband.worker.process.orphan_check import OrphanCheck
 from rainband.worker.process.own_log import OwnLog
 from rainband.worker.process.positions import TolerantPositions
 from rainband.worker.process.profiler import Profiler
+from rainband.worker.process.reuse import NO_REUSE_NOTICE, ProcessReuse
 from rainband.worker.process.savepoint_files import NimbusConnection, SavepointFiles
 from rainband.worker.process.supervisor_link import SupervisorLink
 from rainband.worker.process.thread_guard import ThreadGuard
@@ -116,12 +118,15 @@ class WorkerProcess:
         self.secrets = Secrets(directory=arguments.secrets, env=os.environ)
         self.start_number = arguments.start
         self.lease_s = arguments.lease_s
-        self.shell = WorkerShell(self._make_worker, self._send_heartbeat, arguments.beat_s, self._send_part)
+        self.clock = SystemClock()
+        self.reuse = ProcessReuse(self.home, self.port, self.clock)
+        self.shell = WorkerShell(
+            self._make_worker, self._send_heartbeat, arguments.beat_s, self._send_part, may_reuse=self.reuse.allows
+        )
         self.log = log
         self.origin = Origin(topology_in(self.home.name))
         self.importing: str | None = None
         self.own_log = OwnLog(log, arguments.log_format == "json", self._line_origin)
-        self.clock = SystemClock()
         self.log_levels = LogLevels()
         self.profiler = Profiler(self.clock)
         self.incarnation = _random_id()
@@ -191,9 +196,11 @@ class WorkerProcess:
 
     def _await_generation(self, assignment: Assignment) -> Assignment:
         """The assignment to start with. If another process has run here in its generation, wait for the next one."""
+        self.reuse.check_predecessor()
+        no_reuse_until = self.reuse.forbidden_until()
         while last_generation(self.home, self.port) >= assignment.generation and not self.shell.stop_wanted:
             # Ask Nimbus again and again, because this heartbeat or the answer may be lost.
-            beat = waiting_for_generation(assignment, self.slot, os.getpid(), self.incarnation)
+            beat = waiting_for_generation(assignment, self.slot, os.getpid(), self.incarnation, no_reuse_until)
             self.supervisor_link.send(HeartbeatMessage(beat))
             self.network.wait(GENERATION_S)
             self.supervisor_link.renew()
@@ -222,6 +229,7 @@ class WorkerProcess:
             # Store this before the worker exists. If this process dies later, the next one must wait for a new
             # generation.
             begin_generation(self.home, self.port, assignment.generation)
+            self.reuse.generations += 1
 
         files = self._savepoint_files(assignment)
 
@@ -272,6 +280,7 @@ class WorkerProcess:
 
     def _report_loading(self, component: str) -> None:
         self.supervisor_link.send(Loading(os.getpid(), component))
+        self.reuse.note_opening(bool(component))
         if not component:
             self.loading = SYSTEM
             self.diagnostics.loaded_at = self.clock.now()
@@ -427,8 +436,15 @@ class WorkerProcess:
         now = self.clock.now()
         # After a crash the components may be in any state, so do not call their close and cleanup.
         if code == 0:
+            if self.shell.needs_new_process:
+                logger.info("exiting, so that a new process starts the next generation")
+                code = NEW_PROCESS_CODE
+                # A spout may wait for its source forever, and the supervisor does not know that we are stopping.
+                threading.Timer(EXIT_S, self._exit_unclosed).start()
             self.shell.stop(now)
         else:
+            if self.reuse.note_error(self.worker.lifecycle.open_error):
+                self.worker.errors.tell(SYSTEM, 0, NO_REUSE_NOTICE, self.clock.wall())
             self.shell.beat(now)
             if not self.is_heard and self._await_supervisor():
                 self.shell.beat(self.clock.now())
@@ -439,6 +455,11 @@ class WorkerProcess:
         if disk is not None and not self._still_wanted() and (self.home / ASSIGNMENT).exists():
             disk.database.discard()
         return code
+
+    def _exit_unclosed(self) -> None:
+        logger.warning("the tasks did not close within %g s: exiting anyway", EXIT_S)
+        forget_executing(self.home, self.port)
+        os._exit(NEW_PROCESS_CODE)
 
     def _on_signal(self, number: int, frame: FrameType | None) -> None:
         self.shell.stop_wanted = True

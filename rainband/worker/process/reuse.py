@@ -1,0 +1,71 @@
+"""Decides whether a worker process may start another generation.
+
+Reusing a process makes recovery fast, but an `open` or `prepare` may work only once in it, for example if it registers
+a metric or binds a port. Its failure would start a generation in which the other workers fail too, and so on forever.
+
+So the failure is recorded in the topology's home. The next process on the slot passes it to Nimbus when it asks for a
+generation, and the assignment takes it to the other hosts.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from pathlib import Path
+
+from rainband.clock import Clock
+from rainband.error_kinds import is_network
+from rainband.host.directories import NO_REUSE, REOPENING, write_file
+from rainband.records.placement import Assignment
+
+NO_REUSE_S = 600.0
+NO_REUSE_NOTICE = (
+    "open or prepare failed when it ran again in the same process. For ten minutes, this topology recovers in new "
+    "processes, which is slower. Move set-up that works only once into a function with @functools.cache"
+)
+
+
+class ProcessReuse:
+    """Tracks the failures of `open` and `prepare` in the reused processes of one topology."""
+
+    def __init__(self, home: Path, port: int, clock: Clock) -> None:
+        self._deadline_file = home / NO_REUSE
+        self._reopening_file = home / f"{REOPENING}-{port}"
+        self._clock = clock
+        self.generations = 0  # that this process has begun
+
+    def check_predecessor(self) -> None:
+        """Count it as a failure if the last process on this slot hung or died in such a call."""
+        if self._reopening_file.exists():
+            self._forbid()
+            self._reopening_file.unlink(missing_ok=True)
+
+    def note_opening(self, is_opening: bool) -> None:
+        """Record that tasks are being opened, or no longer are, for `check_predecessor` of the next process."""
+        if self.generations > 1:
+            with suppress(OSError):
+                if is_opening:
+                    self._reopening_file.touch(mode=0o600)
+                else:
+                    self._reopening_file.unlink()
+
+    def note_error(self, error: BaseException | None) -> bool:
+        """Record what `open` or `prepare` has raised, if anything. Returns whether that forbids reuse."""
+        if error is None or self.generations <= 1 or is_network(error):
+            return False
+        self._forbid()
+        return True
+
+    def forbidden_until(self) -> float:
+        """The wall time until which a failure on this host forbids reuse, or 0."""
+        try:
+            return float(self._deadline_file.read_text())
+        except (OSError, ValueError):
+            return 0.0
+
+    def allows(self, assignment: Assignment) -> bool:
+        """Whether this process may start the generation of `assignment`."""
+        return self._clock.wall() >= max(self.forbidden_until(), assignment.no_reuse_until)
+
+    def _forbid(self) -> None:
+        with suppress(OSError):  # a full disk must not hide the user's error
+            write_file(self._deadline_file, b"%f" % (self._clock.wall() + NO_REUSE_S))
