@@ -18,8 +18,6 @@ SELECT item, count(*) FROM orders GROUP BY item
 def test_every_component_of_sql_has_the_hook():
     listed = pkgutil.iter_modules(running.__path__, f"{running.__name__}.")
     modules = [importlib.import_module(module.name) for module in listed]
-        importlib.import_module(f"{running.__name__}.{name}") for _, name, _ in pkgutil.iter_modules(running.__path__)
-    ]
     classes = [value for module in modules for value in vars(module).values() if isinstance(value, type)]
     components = {kind for kind in classes if issubclass(kind, (Spout, Bolt, StatefulBolt, Sink))}
     with_hook = {kind for kind in components if getattr(kind, "_is_sql", False)}
