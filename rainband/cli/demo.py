@@ -141,7 +141,7 @@ def _count(
     cluster: EmbeddedCluster, files: list[str], counts: Path, kill: str | None, display: Display, clock: Clock
 ) -> DemoRun:
     """Submit the topology and watch it until it is drained. Raises NotReached if it makes no progress."""
-    from rainband.cli.submit import wait_for_workers
+    from rainband.cli.loading import wait_for_workers
     from rainband.client.client import Client
     from rainband.demo.topology import word_count
 

@@ -3,139 +3,69 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
-from rainband.cli.failures import describe_error
-from rainband.cli.output import one_line, print_json, print_text
-from rainband.errors import RainbandError, Refused
+from msgspec.structs import asdict
+
+from rainband.cli.failures import describe_error, labelled
+from rainband.cli.output import DeployOutput, one_line
+from rainband.errors import RainbandError
 
 if TYPE_CHECKING:
-    from rainband.checkpoints.mapping import StateMapping
+    from rainband.client.review import Review
     from rainband.client.running import Running
-    from rainband.records.deploys import Outcome
+    from rainband.records.health import Finding
     from rainband.records.statistics import Statistics
     from rainband.topology.plan import Plan
 
 
-def report_settings(
-    before: Plan | None, new: Plan, report: Callable[[str], None], caution: Callable[[str], None]
-) -> dict[str, object]:
-    """List the settings that a deploy of `new` changes, and those that it keeps. Returns the fields for --json."""
-    from rainband.checkpoints.new_columns import NewColumns, notice_of
-    from rainband.client.kept_settings import changed_settings, kept_settings
-    from rainband.config.masking import masked
+def print_review(topology: str, review: Review, output: DeployOutput, is_dry_run: bool = False) -> dict[str, object]:
+    """Print what a deploy is about to change. Returns the fields for --json."""
     from rainband.packaging.requirements import HASH
 
     def shown(value: object) -> str:
         return "none" if value is None else one_line(HASH.sub("", json.dumps(value, ensure_ascii=False, default=str)))
 
-    if before is None:
-        return {}
-    changes = changed_settings(before.config, new.config)
-    kept = masked(kept_settings(before.config, new.config))
-    for change in changes:
-        report(f"setting {change.name} changes from {shown(change.old)} to {shown(change.new)}")
-    for name, value in kept.items():
+    outcomes = [outcome for outcome in review if is_dry_run or outcome.result == "dropped"]
+    output.announced += [*review.warnings, *review.notices]
+    for warning in review.warnings:
+        output.warn(f"warning: {warning}")
+    for name, change in review.changed_settings.items():
+        output.report(f"setting {name} changes from {shown(change['old'])} to {shown(change['new'])}")
+    for name, value in review.kept_settings.items():
         if value is not None:
-            report(f"setting {name} stays {shown(value)}")
-    added = NewColumns(new, before.components).added
-    if columns := sorted({column for own in added.values() for column in own}):
-        caution(notice_of(columns))
-    return {"changed_settings": {one.name: {"old": one.old, "new": one.new} for one in changes}, "kept_settings": kept}
+            output.report(f"setting {name} stays {shown(value)}")
+    for notice in review.notices:
+        if output.as_json or not any(notice in outcome.why for outcome in outcomes):
+            output.caution(notice)
+    for outcome in outcomes:
+        label = review.labels.get(outcome.component)
+        who = f"{outcome.component} ({label})" if label else outcome.component or topology
+        parts = [who, outcome.result, ". ".join(filter(None, (outcome.why, outcome.fix)))]
+        output.report(one_line(": ".join(filter(None, parts))))
+    for line in review.repeats:
+        output.report(line)
+    if not review.has_old_version:
+        return {}
+    return {"changed_settings": review.changed_settings, "kept_settings": review.kept_settings}
 
 
-def map_state(
-    before: Plan | None, new: Plan, dropped: Sequence[str], renamed: Mapping[str, str]
-) -> StateMapping | None:
-    """Return where the state of `before` goes in `new`, or None without `before` or if the options do not fit it."""
-    from rainband.checkpoints.mapping import StateMapping, savepoint_of_positions
-
-    try:
-        return None if before is None else StateMapping(savepoint_of_positions(before, {}, dropped, renamed), new)
-    except Refused:  # the options may name what an even earlier version had, and the deploy reports wrong names
-        return None
+def print_dry_run(topology: str, review: Review, output: DeployOutput) -> dict[str, object]:
+    """Print the review with every component, and its verdict. Returns the fields for --json."""
+    fields = print_review(topology, review, output, is_dry_run=True)
+    output.report(f"{topology} would be {'refused' if review.refused else 'accepted'}; nothing was changed")
+    if review.labels:
+        fields["labels"] = review.labels
+    return {"dry_run": True, "refused": review.refused, "components": list(map(asdict, review)), **fields}
 
 
-def warn_of_key_changes(
-    before: Plan | None, new: Plan, dropped: Sequence[str], renamed: Mapping[str, str], warn: Callable[[str], None]
-) -> None:
-    """Name each step that keeps its state although its key function has changed."""
-    from rainband.checkpoints.key_changes import find_key_changes
-
-    if (mapping := map_state(before, new, dropped, renamed)) is not None:
-        for _, notice in find_key_changes(mapping):
-            warn(f"warning: {notice}")
-
-
-def warn_of_last_checkpoint(running: Plan, warn: Callable[[str], None]) -> None:
-    """Say what --from-last-checkpoint may repeat or lose in this topology."""
-    from rainband.topology.delivery import is_at_least_once
-
-    if not running.has_state:
-        return
-    effects = ["Later rows are processed again, so bolts may repeat their side effects"]
-    effects += [f"sink {name} may write rows twice" for name in running.components if is_at_least_once(running, name)]
-    _, without_position = running.without_return()
-    effects += [
-        f"spout {name} has no position, so those rows are lost unless its source repeats them"
-        for name in without_position
-    ]
-    warn(
-        f"warning: if {running.name} cannot save its state in time, it resumes from its last checkpoint. "
-        + "; ".join(effects)
-    )
-
-
-def report_source_changes(
-    before: Plan | None,
-    new: Plan,
-    dropped: Sequence[str],
-    renamed: Mapping[str, str],
-    caution: Callable[[str], None],
-    *,
-    is_dry_run: bool = False,
-) -> None:
-    """Warn about the options of spouts that do not apply to what they have already read."""
-    from rainband.checkpoints.source_changes import field_notices, snapshot_notices, start_notices
-
-    if (mapping := map_state(before, new, dropped, renamed)) is None:
-        return
-    for name, old in sorted(mapping.old.components.items()):
-        if not is_dry_run:  # which has these notices in its outcomes
-            for notice in snapshot_notices(name, mapping):
-                caution(notice)
-        spout = new.components.get(mapping.component(name))
-        if spout is None or not old.seeks:
-            continue
-        notices = list(start_notices(spout.id, old.start, spout.start))
-        if spout.captures_changes and "default" in old.streams and "default" in spout.streams:
-            notices += field_notices(spout.id, old.streams["default"].fields, spout.streams["default"].fields)
-        for notice in notices:
-            caution(notice)
-
-
-def print_dry_run(
-    name: str,
-    outcomes: Sequence[Outcome],
-    as_json: bool,
-    labels: Mapping[str, str],
-    settings: Mapping[str, object] | None = None,
-) -> int:
-    """Returns the exit code. `settings` are the fields from `report_settings`."""
-    is_refused = any(one.result == "refused" for one in outcomes)
-    if as_json:
-        components = [{field: getattr(one, field) for field in one.__struct_fields__} for one in outcomes]
-        document = {"name": name, "dry_run": True, "refused": is_refused, "components": components}
-        document |= settings or {}
-        print_json(document | ({"labels": labels} if labels else {}))
-    else:
-        for one in outcomes:
-            who = f"{one.component} ({labels[one.component]})" if one.component in labels else one.component
-            parts = [who or name, one.result, ". ".join(filter(None, (one.why, one.fix)))]
-            print_text(one_line(": ".join(filter(None, parts))))
-        print_text(f"{name} would be {'refused' if is_refused else 'accepted'}; nothing was changed")
-    return Refused.exit_code if is_refused else 0
+def announce_status(was: object, inactive: bool, name: str, output: DeployOutput) -> None:
+    """Say so if a deploy ends a pause, or begins with one. `was` is the status before."""
+    if inactive:
+        output.report(f"its spouts are paused; to start them: rainband activate {name}")
+    elif was == "INACTIVE":
+        output.caution(f"{name} was deactivated, and is active again now; --inactive would have kept it paused")
 
 
 def roll_back(
@@ -165,19 +95,30 @@ def roll_back(
     return RainbandError(what, fix), {**document, "rollback_to": version.number, "with_state": with_state}
 
 
-def report_passed(now: Statistics, seconds: float, report: Callable[[str], None]) -> dict[str, object]:
-    """Say how much it proves that a version has not failed. Returns the fields for --json."""
-    from rainband.client.verification import idle_bolts
+def report_passed(
+    now: Statistics, blamed: list[Finding], seconds: float, report: Callable[[str], None]
+) -> dict[str, object]:
+    """Give the verdict on a version that has not failed. `blamed` comes from `watch`. Returns the fields for --json."""
+    from rainband.client.verification import count_rows, idle_bolts, worst_blame
+    from rainband.metrics.trends import MANY_ROWS
 
-    idle, ran = idle_bolts(now), f"it has run for {seconds:g} s without failing"
-    if not idle:
-        report(f"verified: {ran}")
-    elif len(idle) < sum([one.kind == "bolt" for one in now.components.values()]):
-        report(f"partly verified: {ran}, but no row has reached {', '.join(idle)}")
-    else:
+    blamed = worst_blame(now, blamed)
+    subjects = {(finding.kind, finding.component) for finding in blamed}
+    findings = blamed + [other for other in now.health.findings if (other.kind, other.component) not in subjects]
+    rows = count_rows(blamed)
+    idle = idle_bolts(now)
+    ran = f"it has run for {seconds:g} s without failing"
+    is_verified = False
+    if rows >= MANY_ROWS:
+        report(f"not verified: errors that began with this deploy have affected {rows:,} rows. It keeps running")
+    elif idle and len(idle) == sum(component.kind == "bolt" for component in now.components.values()):
         report(f"not verified: {ran}, but no row has reached its bolts. It keeps running")
-        return {"verified": False, "idle_bolts": idle}
-    return {"verified": True, "idle_bolts": idle}
+    else:
+        is_verified = True
+        report(f"partly verified: {ran}, but no row has reached {', '.join(idle)}" if idle else f"verified: {ran}")
+    for finding in findings:
+        report(one_line(labelled(f"health: {finding.text} {finding.cure}", now)))
+    return {"verified": is_verified, "idle_bolts": idle, "blamed_rows": rows, "findings": findings}
 
 
 def point_to_rollback(running: Running, note: Callable[[str], None], with_state: bool = False) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable
-from functools import wraps
+from functools import partial, wraps
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
@@ -94,6 +94,27 @@ nimbus_option = click.option(
 secrets_option = click.option(
     "--secrets", metavar="DIRECTORY", help="Directory with the workers' secrets, one file of mode 0600 each."
 )
+dry_run_option = click.option(
+    "--dry-run", is_flag=True, help="Show what would resume, start over or be rejected; change nothing."
+)
+inactive_option = click.option("--inactive", is_flag=True, help="Leave the spouts paused until rainband activate.")
+skip_unloadable_option = click.option(
+    "--skip-unloadable", is_flag=True, help="Discard the stored values that the new code cannot load."
+)
+from_last_checkpoint_option = click.option(
+    "--from-last-checkpoint",
+    is_flag=True,
+    help="If the old version cannot save its state within --wait, resume from its last checkpoint. Later rows are "
+    "processed again, or lost if their source cannot repeat them.",
+)
+
+
+def state_options(command: Callable[..., Any]) -> Callable[..., Any]:
+    """The options that say what a new version does with the state of the old one."""
+    option = partial(click.option, multiple=True)
+    command = option("--rename-state", metavar="OLD=NEW", help="State to rename (repeatable).")(command)
+    dropped = "State to discard (repeatable). With '*', start over like a new topology."
+    return option("--drop-state", metavar="COMPONENT[.NAME]", help=dropped)(command)
 
 
 def settings_options(command: F, example: str = "topology.max.spout.pending=1000") -> F:
@@ -161,6 +182,18 @@ def parse_parallelism(texts: tuple[str, ...], known: tuple[str, ...] | None = No
             raise UsageError(f"there is no component {component!r}", fix)
         result[component] = int(number)
     return result
+
+
+def parse_renames(texts: tuple[str, ...]) -> dict[str, str]:
+    """('count.total=count.sum',) -> {'count.total': 'count.sum'}. Raises UsageError."""
+    found = {}
+    for text in texts:
+        old, equals, new = text.partition("=")
+        if not (old and equals and new):
+            fix = "Write --rename-state count.total=count.sum"
+            raise UsageError(f"--rename-state {text!r:.80} is not OLD=NEW", fix)
+        found[old] = new
+    return found
 
 
 def connect(seeds: tuple[str, ...], config_file: str | None = None, settings: tuple[str, ...] = ()) -> Client:

@@ -7,7 +7,7 @@ import json
 import re
 import sys
 import traceback
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 from rainband.errors import InvalidTopology, RainbandError, UsageError, without_passwords
 
@@ -35,6 +35,23 @@ def print_note(text: str) -> None:
     with contextlib.suppress(OSError):
         sys.stderr.write(escape_controls(without_passwords(text)) + "\n")
         sys.stderr.flush()
+
+
+def print_nothing(text: str) -> None:
+    """With --json, only the result is printed."""
+
+
+class DeployOutput:
+    """Prints the lines of a deploy. With --json, it only collects the `warnings` for the final document."""
+
+    def __init__(self, as_json: bool) -> None:
+        self.as_json = as_json
+        self.warnings: list[str] = []
+        self.announced: list[str] = []  # warnings that workers may report again, as notices
+        self.report: Callable[[str], None] = print_nothing if as_json else print_text
+        self.note: Callable[[str], None] = print_nothing if as_json else print_note
+        self.warn: Callable[[str], None] = self.warnings.append if as_json else print_note
+        self.caution = self.warn if as_json else self.report  # for warnings that belong to the report on stdout
 
 
 def escape_controls(text: str) -> str:

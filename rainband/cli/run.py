@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
-import click
-
-from rainband.cli.local import local_command
+from rainband.cli.local_run import LocalOptions, run_locally
 from rainband.cli.output import print_error
-from rainband.cli.submit import without_log
+from rainband.cli.targets import without_log
 from rainband.errors import RainbandError
 
 if TYPE_CHECKING:
@@ -18,12 +16,12 @@ if TYPE_CHECKING:
 INTERRUPTED = 130
 
 
-def run_here(build: Callable[[], Topology], **options: object) -> None:
+def run_here(build: Callable[[], Topology], **options: Any) -> None:
     """Returns if `rainband local` would exit with 0, and raises SystemExit with its exit code otherwise."""
     try:
         with without_log("rainband.topology"):  # the command prints the warnings itself
             topology = build()
-        code = click.Context(local_command).invoke(local_command, target=topology.name, built=topology, **options)
+        code = run_locally(topology, LocalOptions(**options))
     except KeyboardInterrupt:
         code = INTERRUPTED
     except BrokenPipeError:  # the reader, such as `head`, has seen enough

@@ -19,11 +19,11 @@ from rainband.cli import options
 from rainband.cli.daemons import log_to_stderr, stopped_by_signals
 from rainband.cli.exit_deadline import ExitDeadline
 from rainband.cli.failures import FirstErrors, late_rows, rows_lost
-from rainband.cli.local import REDRAW_S, gave_up, never_ran, watch
+from rainband.cli.local_run import REDRAW_S, gave_up, never_ran, watch
 from rainband.cli.output import escape_controls, one_line, print_json, print_note, print_text
 from rainband.cli.progress import wait_for_news
 from rainband.cli.sql_files import is_sql_file, load_query, query_in
-from rainband.cli.submit import topology_settings
+from rainband.cli.targets import topology_settings
 from rainband.clock import SystemClock
 from rainband.errors import NotReached, UserCodeFailed
 from rainband.formats.json_writing import text_of

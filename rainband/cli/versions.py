@@ -2,29 +2,19 @@
 
 from __future__ import annotations
 
-from datetime import datetime
 from typing import TYPE_CHECKING
 
 import click
 
 from rainband.cli import options
-from rainband.cli.deploy_checks import warn_of_key_changes, warn_of_last_checkpoint
-from rainband.cli.loading import TIMEOUT_HELP
-from rainband.cli.output import format_table, keeping_warnings, print_json, print_note, print_text
+from rainband.cli.deploy_checks import announce_status, print_dry_run, print_review
+from rainband.cli.loading import TIMEOUT_HELP, wait_for_workers
+from rainband.cli.output import DeployOutput, format_table, keeping_warnings, print_json, print_note, print_text
 from rainband.cli.shutdowns import ShutdownWatch
-from rainband.cli.submit import (
-    announce_status,
-    from_last_checkpoint_option,
-    inactive_option,
-    parse_renames,
-    print_nothing,
-    state_options,
-    wait_for_workers,
-)
+from rainband.errors import Refused
 
 if TYPE_CHECKING:
     from rainband.client.client import Client
-    from rainband.topology.plan import Plan
 
 
 @click.command("versions")
@@ -34,6 +24,8 @@ if TYPE_CHECKING:
 @options.verbose_option
 def versions_command(name: str, client: Client, as_json: bool, verbose: bool) -> None:
     """Show the running version of topology NAME, and the earlier ones that rollback can return to."""
+    from rainband.client.review import moment
+
     running = client.topology(name)
     found, lineage = running.versions(), running.lineage()
     if as_json:
@@ -56,9 +48,10 @@ def versions_command(name: str, client: Client, as_json: bool, verbose: bool) ->
 @click.argument("name")
 @click.option("--to", type=int, metavar="VERSION", help="The version to roll back to (default: the previous one).")
 @click.option("--with-state", is_flag=True, help="Also restore the state and positions that it ended with.")
-@inactive_option
-@state_options
-@from_last_checkpoint_option
+@options.dry_run_option
+@options.inactive_option
+@options.state_options
+@options.from_last_checkpoint_option
 @options.wait_option
 @options.cluster_options
 @options.timeout_option(None, TIMEOUT_HELP)
@@ -68,6 +61,7 @@ def rollback_command(
     name: str,
     to: int | None,
     with_state: bool,
+    dry_run: bool,
     inactive: bool,
     drop_state: tuple[str, ...],
     rename_state: tuple[str, ...],
@@ -77,69 +71,48 @@ def rollback_command(
     timeout_s: float | None,
     as_json: bool,
     verbose: bool,
-) -> None:
+) -> int:
     """Roll topology NAME back to the code and settings of an earlier version, keeping the current state.
 
     With --with-state, all rows since that version ended are read again, and sinks repeat their results. A rollback
     creates a new version, so a second rollback undoes it. It also resumes a paused topology, unless you add --inactive.
     """
-    from rainband.topology.plan import Plan
+    from rainband.client.previews import review_rollback, try_loading
+    from rainband.client.review import moment
+    from rainband.client.savepoints import Adjustments
 
     running = client.topology(name)
-    summary = running.summary()
-    was, old_plan = summary.status, Plan.decode(summary.plan)
-    renamed = parse_renames(rename_state)
-    warnings: list[str] = []
-    warn = warnings.append if as_json else print_note
-    if from_last_checkpoint and not with_state:
-        warn_of_last_checkpoint(old_plan, warn)
-    shutdowns = ShutdownWatch(running)
-    version = running.rollback(
-        to, with_state=with_state, wait_s=wait_s, drop_state=drop_state, rename_state=renamed, active=not inactive,
-        from_last_checkpoint=from_last_checkpoint,
-    )  # fmt: skip
-    since = moment(version.ended_at or 0.0)
-    plan = Plan.decode(running.summary().plan)
-    warn_of_key_changes(None if with_state else old_plan, plan, drop_state, renamed, warn)
-    repeats = repeated(plan, since) if with_state else []
-    tables = running.table_notes() if with_state else []
-    if not as_json:
-        state = f"the state and positions of {since}" if with_state else "the current state and positions"
-        print_text("\n".join([f"{name} is running the code of version {version.number} again, with {state}", *repeats]))
-        for line in tables:
-            print_note(line)
-        announce_status(was, inactive, name, print_text)
-    note = print_nothing if as_json else print_note
-    with keeping_warnings(warnings):
-        wait_for_workers(running, timeout_s, warn, progress=note)
-    warnings += shutdowns.report(None if as_json else print_note, timeout_s)
+    control = running._control
+    output = DeployOutput(as_json)
+    renamed = options.parse_renames(rename_state)
+    adjustments = Adjustments(drop_state, renamed, from_last_checkpoint=from_last_checkpoint)
+    review, kept = review_rollback(control, running.name, to, adjustments, with_state=with_state, is_dry_run=dry_run)
+    number = kept.version.number
+    since = moment(kept.version.ended_at or 0.0)
+    state = f"the state and positions of {since}" if with_state else "the current state and positions"
+    document: dict[str, object] = {"name": name, "rollback_to": number, "with_state": with_state}
+    if dry_run:
+        if not review.refused:
+            review += try_loading(control, kept.plan, None)
+        output.report(f"would run the code of version {number} again, with {state}")
+        document |= print_dry_run(name, review, output)
+    else:
+        document |= print_review(name, review, output)
+        was = running.summary().status
+        shutdowns = ShutdownWatch(running)
+        with keeping_warnings(output.warnings):
+            running.rollback(
+                number, with_state=with_state, wait_s=wait_s, drop_state=drop_state, rename_state=renamed,
+                active=not inactive, from_last_checkpoint=from_last_checkpoint,
+            )  # fmt: skip
+            output.report(f"{name} is running the code of version {number} again, with {state}")
+            tables = running.table_notes() if with_state else []
+            for line in tables:
+                output.note(line)
+            announce_status(was, inactive, name, output)
+            wait_for_workers(running, timeout_s, output.warn, output.note, output.announced)
+        output.warnings += shutdowns.report(output.note, timeout_s)
+        document |= {"done": "rolled back", "version": running.versions()[-1].number, "tables": tables}
     if as_json:
-        if not inactive:
-            announce_status(was, inactive, name, warnings.append)
-        done = {"name": name, "done": "rolled back", "rollback_to": version.number, "with_state": with_state}
-        done |= {"version": running.versions()[-1].number, "repeats": repeats, "tables": tables}
-        print_json({**done, "warnings": warnings})
-
-
-def repeated(plan: Plan, since: str) -> list[str]:
-    """Say what happens a second time when a topology returns to its state of `since`."""
-    lines = [f"spouts that have a position read the rows since {since} again, and bolts repeat their side effects"]
-    failing, skipping = plan.without_return()
-    lines += [
-        f"spout {name} fails if it has read anything since {since}, because the database discards consumed changes. In "
-        "that case, start over with a new snapshot: submit --replace --drop-state '*'"
-        for name in failing
-    ]
-    lines += [f"spout {name} cannot read rows again, so the state lacks its rows since {since}" for name in skipping]
-    for name, component in sorted(plan.components.items()):
-        if component.sink_key is not None:
-            key = ", ".join(component.sink_key)
-            effect = f"they replace the rows with the same {key}" if key else "they are added to what it has written"
-            lines.append(f"sink {name} will repeat the results since {since}: {effect}")
-        elif component.stateful and not (component.states or component.waits or component.has_records):
-            lines.append(f"{name} will repeat the results since {since}")  # earlier releases did not mark sinks
-    return lines
-
-
-def moment(wall: float) -> str:
-    return f"{datetime.fromtimestamp(wall):%Y-%m-%d %H:%M:%S}"
+        print_json({**document, "repeats": review.repeats, "warnings": output.warnings})
+    return Refused.exit_code if dry_run and review.refused else 0

@@ -10,6 +10,7 @@ from typing import Any, TypeVar
 
 from rainband.client import drains
 from rainband.client.blobs import expect
+from rainband.client.review import Review
 from rainband.client.running import Running
 from rainband.client.savepoints import Adjustments
 from rainband.client.submission import dry_run, submit
@@ -18,7 +19,7 @@ from rainband.durations import Seconds, in_seconds
 from rainband.errors import TopologyUnreadable
 from rainband.messaging.keys import Keys
 from rainband.messaging.rpc import TIMEOUT_S, RpcClient
-from rainband.records.deploys import Outcome, Submission
+from rainband.records.deploys import Submission
 from rainband.records.drains import Drain
 from rainband.records.requests import GetCluster, GetTopology, ListTopologies, Request, Response
 from rainband.records.statistics import ClusterSummary, Topologies, TopologySummary
@@ -123,11 +124,19 @@ class Client:
         drop_state: Sequence[str] = (),
         rename_state: Mapping[str, str] | None = None,
         skip_unloadable: bool = False,
-    ) -> list[Outcome]:
+    ) -> Review:
         """Report what `submit` would do with each component of `topology`, without changing anything.
 
         `replace`, `start_from`, `drop_state`, `rename_state` and `skip_unloadable` work as in `submit`. Nothing is
         paused, so live state values are not loaded.
+
+        The result is a list with an `Outcome` for each component, which also has these attributes:
+
+        - `refused`: Whether the submit would be rejected.
+        - `warnings`: Risks, such as a changed key function or lost requirements.
+        - `notices`: Changes that do not apply to the rows already read, such as a spout's `start`.
+        - `changed_settings`: The "old" and "new" value of each setting that changes. Secrets are masked.
+        - `kept_settings`: The settings that are taken over from the running version.
         """
         adjustments = Adjustments(drop_state, rename_state or {}, skip_unloadable)
         return dry_run(self._rpc, topology, replace, start_from, adjustments)

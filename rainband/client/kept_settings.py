@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any
 
 from msgspec.structs import replace
@@ -16,7 +15,7 @@ from msgspec.structs import replace
 from rainband.client.blobs import Control, expect
 from rainband.config.masking import masked
 from rainband.config.settings import Config
-from rainband.errors import TopologyNotFound, TopologyUnreadable
+from rainband.errors import InvalidConfig, TopologyNotFound, TopologyUnreadable
 from rainband.records.requests import GetTopology, Submit
 from rainband.records.statistics import TopologySummary
 from rainband.topology.plan import Plan
@@ -52,27 +51,23 @@ def with_state_changes_of(earlier: Plan, request: Submit) -> Submit:
     return replace(request, plan=replace(plan, submission=replace(plan.submitted, state_changes=names)).encode())
 
 
-@dataclass(frozen=True)
-class SettingChange:
-    """A setting whose value a deploy changes. Passwords in the values are masked."""
-
-    name: str
-    old: Any
-    new: Any
-
-
-def changed_settings(running: Mapping[str, Any], new: Mapping[str, Any]) -> list[SettingChange]:
-    """How the settings in effect change when a version that sets `new` replaces the `running` one."""
-    before = _by_name(Config(running))
-    after = _by_name(Config({**new, **kept_settings(running, new)}))
+def changed_settings(old: Mapping[str, Any], new: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
+    """The "old" and the "new" value of each setting in effect that differs, with secrets masked."""
+    before = _by_name(old)
+    after = _by_name(new)
     names = sorted(name for name in {*before, *after} if before.get(name) != after.get(name))
-    return [SettingChange(name, _shown(name, before.get(name)), _shown(name, after.get(name))) for name in names]
+    return {name: {"old": _shown(name, before.get(name)), "new": _shown(name, after.get(name))} for name in names}
 
 
-def _by_name(config: Config) -> dict[str, Any]:
-    """Each of the user's own settings gets a name of its own, such as `app.threshold`."""
-    settings = {name: config[name] for name in config if name not in ("app", "topology.name")}
-    return settings | {f"app.{name}": value for name, value in config.app.items()}
+def _by_name(explicit: Mapping[str, Any]) -> dict[str, Any]:
+    """The settings in effect. Each of the user's own gets a name of its own, such as `app.threshold`."""
+    settings = {**Config(), **explicit}
+    for name, value in explicit.items():
+        with contextlib.suppress(InvalidConfig):  # a setting of another release must not block a rollback
+            settings[name] = Config({name: value})[name]
+    settings.pop("topology.name", None)
+    app = settings.pop("app")
+    return settings | {f"app.{name}": value for name, value in app.items()}
 
 
 def _shown(name: str, value: Any) -> Any:

@@ -1,25 +1,23 @@
-"""Says what a submit would do with each component, and changes nothing. The running version is not paused."""
+"""Fetches what the review of a deploy compares, and changes nothing. The running version is not paused."""
 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 
 from msgspec.structs import replace
 
-from rainband.checkpoints.mapping import OPTIONAL, StateMapping, keeps_nothing, savepoint_of_positions
-from rainband.checkpoints.new_columns import QUERY
-from rainband.checkpoints.source_changes import describe_start, snapshot_notices
+from rainband.checkpoints.mapping import StateMapping, savepoint_of_positions
 from rainband.client.blobs import Control
-from rainband.client.deploys import rollback_target
-from rainband.client.running import Running
-from rainband.client.savepoints import Adjustments
-from rainband.error_kinds import STATE_MISMATCH
+from rainband.client.deploys import check_load, rollback_target
+from rainband.client.review import Review, review_deploy
+from rainband.client.running import Running, sleep
+from rainband.client.savepoints import POLL_MAX_S, Adjustments
 from rainband.errors import Refused, TopologyNotFound
 from rainband.records.checkpoints import Checkpoint
-from rainband.records.deploys import Outcome
+from rainband.records.deploys import KeptVersion, Outcome
 from rainband.topology.graph import Topology
-from rainband.topology.plan import ComponentPlan, Plan
+from rainband.topology.plan import Plan
 
 
 def expected_savepoint(control: Control, name: str) -> Checkpoint | None:
@@ -52,82 +50,46 @@ def fitting_form(topology: Topology, find: Callable[[], Checkpoint | None], adju
     return topology
 
 
-def outcomes(savepoint: Checkpoint | None, plan: Plan, adjustments: Adjustments) -> list[Outcome]:
-    """One for each new component, for what is dropped, and for each refusal. Raises Refused for wrong names."""
-    components = [one for _, one in sorted(plan.components.items()) if one.kind != "system"]
-    if savepoint is None:
-        return [with_step(without_predecessor(component), plan) for component in components]
-    mapping = StateMapping(adjustments.apply(savepoint), plan)
-    refused = [
-        Outcome(name, "refused", why, fix, refusal_reason(name, mapping)) for name, why, fix in mapping.problems()
-    ]
-    refused_names = {outcome.component for outcome in refused}
-    expected = [outcome_of(component, mapping) for component in components] + list(dropped(mapping))
-    results = [outcome for outcome in expected if outcome.component not in refused_names] + refused
-    return [with_step(outcome, plan if outcome.component in plan.components else mapping.old) for outcome in results]
+def review_submit(
+    control: Control, topology: Topology, replaces: bool, saved: Checkpoint | None, adjustments: Adjustments
+) -> Review:
+    """Review a submit that `replaces` the running version, or starts from a `saved` one, or neither."""
+    running = None
+    if replaces:
+        with contextlib.suppress(TopologyNotFound):
+            running = Plan.decode(Running(topology.name, control).summary().plan)
+        saved = expected_savepoint(control, topology.name)
+    return review_deploy(running, fitting_form(topology, lambda: saved, adjustments).plan, saved, adjustments)
 
 
-def with_step(outcome: Outcome, plan: Plan) -> Outcome:
-    """Add the SQL step of its component. Of several fused steps, that is the last one."""
-    steps = [step.name for step in plan.steps if outcome.component in step.components]
-    if not steps:
-        return outcome
-    component = plan.components[outcome.component]
-    keeps_state = bool(component.states) and OPTIONAL not in component.layout
-    return replace(outcome, step=steps[-1], keeps_step_state=keeps_state)
+def review_rollback(
+    control: Control, name: str, to: int | None, adjustments: Adjustments, *, with_state: bool, is_dry_run: bool
+) -> tuple[Review, KeptVersion]:
+    """Return a rollback's review and target. Raises Refused if that is not kept, or a dry run has wrong names."""
+    adjustments.check_rollback(with_state)
+    kept = rollback_target(control, name, to, with_state)
+    running = Plan.decode(Running(name, control).summary().plan)
+    plan = Plan.decode(kept.plan)
+    savepoint = expected_savepoint(control, name)
+    if with_state:
+        savepoint = kept.savepoint or savepoint_of_positions(plan, kept.positions)
+        savepoint = replace(savepoint, plan=savepoint.plan or kept.plan)
+        adjustments = Adjustments(savepoint.dropped, savepoint.renamed)
+    elif is_dry_run:
+        check_names(savepoint, plan, adjustments)
+    return review_deploy(running, plan, savepoint, adjustments, rollback_to=kept, with_state=with_state), kept
 
 
-def refusal_reason(name: str, mapping: StateMapping) -> str:
-    if not name:
-        return "no_state"
-    follower = mapping.component(name)
-    if not follower:
-        return STATE_MISMATCH
-    was, now = mapping.old.components[name].layout.get(QUERY), mapping.new.components[follower].layout.get(QUERY)
-    if was and now and was != now and not mapping.new_columns.explain(follower, QUERY, was):
-        return "changed_expressions"
-    return STATE_MISMATCH
+def check_names(savepoint: Checkpoint | None, plan: Plan, adjustments: Adjustments) -> None:
+    """Raises Refused, as the deploy would, if the state to drop or rename does not exist."""
+    if savepoint is not None:
+        StateMapping(adjustments.apply(savepoint), plan)
 
 
-def rollback_outcomes(
-    control: Control, name: str, to: int | None, adjustments: Adjustments
-) -> tuple[list[Outcome], Plan]:
-    """The same for a rollback that continues with the current state, and the plan of that version. Raises Refused."""
-    plan = Plan.decode(rollback_target(control, name, to, with_state=False).plan)
-    return outcomes(expected_savepoint(control, name), plan, adjustments), plan
-
-
-def outcome_of(new: ComponentPlan, mapping: StateMapping) -> Outcome:
-    """What a component of the new version takes over."""
-    taken = []
-    for name, old in sorted(mapping.old.components.items()):
-        origin = f" of '{name}'" * (name != new.id)
-        if mapping.component(name) == new.id and name in mapping.positioned:
-            taken.append(f"the position{origin}")
-        elif mapping.component(name) == new.id and old.stateful and not (old.states or keeps_nothing(old)):
-            taken.append(f"what waits{origin}")
-        taken += [f"the state {name}.{state}" for state in old.states if mapping.state(name, state)[0] == new.id]
-    if taken:
-        return Outcome(new.id, "continues", f"with {', '.join(taken)}")
-    outcome = without_predecessor(new)
-    return replace(outcome, why="; ".join([outcome.why, *snapshot_notices(new.id, mapping)]))
-
-
-def without_predecessor(new: ComponentPlan) -> Outcome:
-    if new.kind == "spout" and not new.seeks:
-        why = "it has no position(), so its source decides where it begins"
-        return Outcome(new.id, "keeps nothing", why, reason="no_position")
-    if new.kind == "spout":
-        return Outcome(new.id, "starts over", f"it reads {describe_start(new.start)}", reason="from_beginning")
-    if new.stateful and not keeps_nothing(new):
-        return Outcome(new.id, "starts over", "it starts without state", reason="without_state")
-    return Outcome(new.id, "keeps nothing")
-
-
-def dropped(mapping: StateMapping) -> Iterator[Outcome]:
-    for name, old in sorted(mapping.old.components.items()):
-        lost = [f"the state {name}.{state}" for state in old.states if not mapping.state(name, state)[0]]
-        if not mapping.component(name) and name in mapping.positioned:
-            lost.append("its position")
-        if lost:
-            yield Outcome(name, "dropped", f"it loses {', '.join(lost)}")
+def try_loading(control: Control, plan: bytes, savepoint: Checkpoint | None) -> list[Outcome]:
+    """Have supervisors load the code of `plan`. Returns their refusal, if any."""
+    try:
+        check_load(control, plan, savepoint, lambda: sleep(POLL_MAX_S))
+    except Refused as error:
+        return [Outcome("", "refused", error.message, error.fix, error.subcode)]
+    return []

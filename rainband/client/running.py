@@ -421,9 +421,8 @@ class Running:
         the version ended with, so sinks repeat all results since then. The spouts run even if the topology was
         deactivated, unless `active` is False. If Refused is raised, nothing has changed.
         """
-        if with_state and (drop_state or rename_state):
-            raise UsageError("a version's own state needs no dropping or renaming", "Remove these options")
         adjustments = Adjustments(drop_state, rename_state or {}, from_last_checkpoint=from_last_checkpoint)
+        adjustments.check_rollback(with_state)
         wait_s = check_seconds(in_seconds(wait_s))
         return self._roll_back(to, with_state=with_state, wait_s=wait_s, adjustments=adjustments, active=active)
 

@@ -11,12 +11,13 @@ from pathlib import Path
 from msgspec import structs
 
 from rainband.client.blobs import Control, RetryingControl, is_uploaded, upload
-from rainband.client.deploys import check_load, deploy
-from rainband.client.previews import expected_savepoint, fitting_form, outcomes
+from rainband.client.deploys import deploy
+from rainband.client.previews import check_names, expected_savepoint, fitting_form, review_submit, try_loading
+from rainband.client.review import Review
 from rainband.client.running import check_seconds, sleep
-from rainband.client.savepoints import POLL_MAX_S, UNCHANGED, Adjustments, upload_start_savepoint
-from rainband.errors import NotCopied, NotUploaded, Refused, TopologyExists
-from rainband.records.deploys import CheckLoad, CopyEarly, Outcome, Submission
+from rainband.client.savepoints import UNCHANGED, Adjustments, upload_start_savepoint
+from rainband.errors import NotCopied, NotUploaded, TopologyExists
+from rainband.records.deploys import CheckLoad, CopyEarly, Submission
 from rainband.records.requests import Done, Request, Response, Submit
 from rainband.topology.graph import Topology
 
@@ -56,24 +57,22 @@ def submit(
 
 def dry_run(
     control: Control, topology: Topology, replace: bool, start_from: Path | str | None, adjustments: Adjustments
-) -> list[Outcome]:
-    """What a submit would do with each component. Unless that is refused, supervisors load the new code."""
+) -> Review:
+    """Review a submit. Unless it would be refused, supervisors load the new code."""
     from rainband.packaging.bundle import pack
 
     running = expected_savepoint(control, topology.name)
     if running is not None and not replace:
         raise TopologyExists(f"the name {topology.name} is in use", "Add --replace")
     saved = upload_start_savepoint(control, start_from, replace)
+    review = review_submit(control, topology, replace, saved, adjustments)
     topology = fitting_form(topology, lambda: saved or running, adjustments)
-    found = outcomes(saved or running, topology.plan, adjustments)
-    if all(one.result != "refused" for one in found):
+    check_names(saved or running, topology.plan, adjustments)
+    if not review.refused:
         plan, bundle = pack(topology, topology.project)
         uploading = UploadingControl(RetryingControl(control), plan.bundle, bundle)
-        try:
-            check_load(uploading, plan.encode(), saved and adjustments.apply(saved), lambda: sleep(POLL_MAX_S))
-        except Refused as error:
-            found.append(Outcome("", "refused", error.message, error.fix, error.subcode))
-    return found
+        review += try_loading(uploading, plan.encode(), saved and adjustments.apply(saved))
+    return review
 
 
 def deliver(

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from rainband.client.running import Running
 from rainband.client.savepoints import Adjustments
 from rainband.errors import NotReached, Refused
 from rainband.records.deploys import Version
-from rainband.records.health import Verdict
+from rainband.records.health import Finding, Verdict
 from rainband.records.statistics import Statistics
 from rainband.topology.plan import Plan
 
@@ -33,18 +33,32 @@ def idle_bolts(now: Statistics) -> list[str]:
     return sorted([name for name, one in now.components.items() if one.kind == "bolt" and not one.executed])
 
 
-def watch(running: Running, seconds: float) -> str:
-    """Why the topology has failed for FAILING_S within `seconds`, or fails at their end. "" if it has passed."""
+def count_rows(findings: Iterable[Finding]) -> int:
+    return sum(finding.rows for finding in findings)
+
+
+def worst_blame(now: Statistics, earlier: list[Finding]) -> list[Finding]:
+    """The findings that health blames on the deploy `now`, or the `earlier` ones if those had more rows."""
+    return max([finding for finding in now.health.findings if finding.rollback_to], earlier, key=count_rows)
+
+
+def watch(running: Running, seconds: float) -> tuple[str, list[Finding]]:
+    """Return why the topology has failed for FAILING_S within `seconds` or fails at their end, or "" if it has passed.
+
+    Also returns the worst that health has blamed on the deploy meanwhile, because health forgets rows after a minute.
+    """
     since: list[float] = []
+    blamed: list[Finding] = []
 
     def keeps_failing(now: Statistics) -> bool:
+        blamed[:] = worst_blame(now, blamed)
         since[:] = (since or [now.uptime_s]) if why_failing(now) else []
         return bool(since) and now.uptime_s >= since[0] + FAILING_S
 
     try:
-        return why_failing(running.wait_until(keeps_failing, seconds))
+        return why_failing(running.wait_until(keeps_failing, seconds)), blamed
     except NotReached:
-        return why_failing(running.statistics())
+        return why_failing(running.statistics()), blamed
 
 
 def undo(running: Running, before: Plan, renamed: Mapping[str, str], *, has_dropped: bool) -> tuple[Version, bool]:

@@ -22,7 +22,8 @@ class Outcomes(Record, frozen=True):
     """What a rollback would do with each component. `labels` are those of the earlier version, as in Statistics.
 
     Two lists of spouts matter for a rollback `with_state`. Those that `would_fail` refuse a position after which they
-    have read on. Those that `would_skip` have no position, so that state would lack the rows since then.
+    have read on. Those that `would_skip` have no position, so that state would lack the rows since then. The sinks
+    that `would_duplicate` rows have no key. `changed_settings` have an `old` and a `new` value, with secrets masked.
     """
 
     refused: bool
@@ -30,6 +31,10 @@ class Outcomes(Record, frozen=True):
     labels: dict[str, str]
     would_fail: tuple[str, ...] = ()
     would_skip: tuple[str, ...] = ()
+    would_duplicate: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
+    changed_settings: dict[str, dict[str, Any]] = {}
+    kept_settings: dict[str, Any] = {}
 
 
 class WorkerLogLevels(Record, frozen=True):

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from rainband.client.previews import rollback_outcomes
+from rainband.client.previews import review_rollback
 from rainband.client.savepoints import Adjustments
 from rainband.records.deploys import Version
 from rainband.records.history import History
@@ -16,6 +16,7 @@ from rainband.records.probes import Probe
 from rainband.records.questions import Profile, TappedTuple, Trace
 from rainband.records.requests import Activate, Checkpoints, Deactivate, Done, Kill, Rebalance
 from rainband.records.statistics import ClusterSummary, Errors, Stacks, Statistics
+from rainband.topology.plan import Plan
 from rainband.ui import storm_api
 from rainband.ui.access import JSON, Caller, Role
 from rainband.ui.answers import ListedTopologies, ListedVersions, Outcomes, Settings, TopologyGraph, WorkerLogLevels
@@ -99,8 +100,20 @@ def _rollback(view: ClusterView, asked: Question) -> Version:
 
 def _try_rollback(view: ClusterView, asked: Question) -> Outcomes:
     trial: RollbackTrial = asked.given
-    found, plan = rollback_outcomes(view.control, asked.name, trial.to, Adjustments(trial.drop_state))
-    return Outcomes(any(one.result == "refused" for one in found), tuple(found), plan.labels, *plan.without_return())
+    review, kept = review_rollback(
+        view.control, asked.name, trial.to, Adjustments(trial.drop_state), with_state=trial.with_state, is_dry_run=True
+    )
+    plan = Plan.decode(kept.plan)
+    return Outcomes(
+        review.refused,
+        tuple(review),
+        plan.labels,
+        *plan.without_return(),
+        would_duplicate=tuple([name for name, component in plan.components.items() if component.sink_key == ()]),
+        warnings=(*review.warnings, *review.notices),
+        changed_settings=review.changed_settings,
+        kept_settings=review.kept_settings,
+    )
 
 
 def _log_level(view: ClusterView, asked: Question) -> WorkerLogLevels:

@@ -77,10 +77,11 @@ class RollbackOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class RollbackTrial(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A rollback that continues with the current state, without that in `drop_state`."""
+    """A rollback that keeps the current state, except for `drop_state`, or restores the old one `with_state`."""
 
     to: int | None = None
     drop_state: tuple[str, ...] = ()
+    with_state: bool = False
 
 
 class ReplayOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

@@ -10,7 +10,7 @@ from confluent_kafka import Producer
 
 from kit.queries import moment
 from rainband import LocalCluster
-from rainband.cli.submit import load_target
+from rainband.cli.targets import load_target
 
 pytestmark = pytest.mark.usefixtures("without_pandas")
 PAGE = Path(__file__).parents[3] / "docs" / "reference" / "sql" / "queries.md"

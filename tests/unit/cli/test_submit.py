@@ -10,13 +10,9 @@ import pytest
 from kit.parts import Numbers, ReliableNumbers
 from kit.parts import Sink as Nowhere
 from rainband import Bolt, ReliableSpout, Sink, State, StatefulBolt, TopologyBuilder, Tuple
-from rainband.cli.submit import (
-    follow_start,
-    guarantee_of,
-    promise_of,
-    unread_dead_letters,
-    wait_for_workers,
-)
+from rainband.cli.guarantees import guarantee_of, promise_of, unread_dead_letters
+from rainband.cli.loading import follow_start, wait_for_workers
+from rainband.cli.output import DeployOutput
 from rainband.cli.upload import NOTABLE_BYTES, print_upload_size
 from rainband.client.running import Running
 from rainband.clock import VirtualClock
@@ -80,7 +76,7 @@ def test_submit_says_that_an_interrupt_leaves_the_topology(capsys: pytest.Captur
     nimbus = Starting()
     running = Running("flow", nimbus, clock=nimbus.clock, pause=interrupt)
     with pytest.raises(KeyboardInterrupt):
-        follow_start(running, Plan("flow", {}), 120.0, nimbus.clock.now, print, print, print)
+        follow_start(running, Plan("flow", {}), 120.0, nimbus.clock.now, DeployOutput(as_json=False))
     assert capsys.readouterr().err == "flow is still on the cluster. To stop it: rainband kill flow\n"
 
 

@@ -11,8 +11,8 @@ import pytest
 
 from rainband import Bolt, LocalCluster, Sink, Spout, TopologyBuilder
 from rainband.cli import options
+from rainband.cli.guarantees import report_guarantee
 from rainband.cli.main import run
-from rainband.cli.submit import report_guarantee
 from rainband.cli.topologies import described_moves, lost_by_kill, moved_tasks
 from rainband.client.running import attributed
 from rainband.metrics.diagnosis import diagnose

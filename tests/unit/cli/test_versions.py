@@ -1,5 +1,5 @@
 from kit.connectors import piped
-from rainband.cli.versions import repeated
+from rainband.client.review import repeated
 from rainband.sinks import PrintSink
 from rainband.sources import IterableSpout, PostgresChanges
 

@@ -1,7 +1,7 @@
 """A deploy keeps the settings that say where state is stored, and lists those that it changes."""
 
 from rainband import LocalCluster, State, StatefulBolt, TopologyBuilder
-from rainband.client.kept_settings import SettingChange, changed_settings
+from rainband.client.kept_settings import changed_settings, kept_settings
 from rainband.sources import IterableSpout
 from rainband.topology.plan import Plan
 
@@ -47,16 +47,10 @@ def test_deploys_and_rollbacks_keep_them_until_they_are_overridden():
 def test_changes_are_those_of_the_values_in_effect_without_passwords():
     running = {**STORAGE, "topology.workers": 2, "app": {"api_token": "a", "database": "pg://u:old@host", "limit": 1}}
     new = {"topology.debug": False, "topology.savepoint.url": None, "app": {"api_token": "b", "limit": 1}}
-    changes = changed_settings(running, new)
-    assert [change.name for change in changes] == [
-        "app.api_token",
-        "app.database",
-        "topology.savepoint.url",
-        "topology.workers",
-    ]
-    assert changes[0] == SettingChange("app.api_token", "••••", "••••")
-    assert "old" not in changes[1].old
-    assert changes[2:] == [
-        SettingChange("topology.savepoint.url", "/backups", None),
-        SettingChange("topology.workers", 2, 1),
-    ]
+    changes = changed_settings(running, new | kept_settings(running, new))
+    assert "old" not in changes.pop("app.database")["old"]
+    assert changes == {
+        "app.api_token": {"old": "••••", "new": "••••"},
+        "topology.savepoint.url": {"old": "/backups", "new": None},
+        "topology.workers": {"old": 2, "new": 1},
+    }

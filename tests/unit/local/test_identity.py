@@ -5,7 +5,8 @@ import pytest
 from rainband import Bolt, LocalCluster, Refused, State, StatefulBolt, TopologyBuilder
 from rainband.checkpoints.identity import difference
 from rainband.client import deploys, verification
-from rainband.client.previews import expected_savepoint, outcomes
+from rainband.client.previews import expected_savepoint
+from rainband.client.review import outcomes
 from rainband.client.savepoints import Adjustments
 from rainband.errors import SavepointOutdated
 from rainband.sources import (

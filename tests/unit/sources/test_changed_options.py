@@ -7,9 +7,10 @@ import pytest
 from kit.reading import Keep, keeping
 from rainband import UsageError
 from rainband.checkpoints.mapping import savepoint_of_positions
-from rainband.cli.deploy_checks import report_source_changes
-from rainband.cli.submit import report_guarantee
-from rainband.client.previews import outcomes, without_predecessor
+from rainband.cli.deploy_checks import print_dry_run
+from rainband.cli.guarantees import report_guarantee
+from rainband.cli.output import DeployOutput
+from rainband.client.review import outcomes, review_deploy, without_predecessor
 from rainband.client.savepoints import Adjustments
 from rainband.sinks import SqlSink
 from rainband.sources import KafkaSpout, KinesisSpout, MongoChanges, MySqlChanges, PostgresChanges, RedisStreamSpout
@@ -25,10 +26,8 @@ def users(*outputs, **options):
     return keeping(PostgresChanges("users", url="postgresql://127.0.0.1:9/shop", outputs=outputs, **options))
 
 
-def warnings(old, new, dropped=(), **options):
-    lines = []
-    report_source_changes(old.plan, new.plan, dropped, {}, lines.append, **options)
-    return lines
+def warnings(old, new, dropped=()):
+    return review_deploy(old.plan, new.plan, None, Adjustments(dropped)).notices
 
 
 def test_a_changed_start_is_reported_unless_the_position_is_dropped():
@@ -56,14 +55,16 @@ def test_a_new_field_of_a_mirror_is_reported_unless_the_position_is_dropped():
         (SqlSink("history", secret="s"), "its rows are written twice to keep"),
     ],
 )
-def test_a_new_snapshot_names_its_harm_and_the_right_command(kind, bolt, harm):
+def test_a_new_snapshot_names_its_harm_and_the_right_command(kind, bolt, harm, capsys):
     topology = keeping(kind("users", secret="s", outputs=["id"]), bolt=bolt)
     (warning,) = warnings(topology, topology, ["rows"])
     assert harm in warning
     assert "deploy with --drop-state '*'" in warning
     savepoint = savepoint_of_positions(topology.plan, {})
     assert any(warning in outcome.why for outcome in outcomes(savepoint, topology.plan, Adjustments(("rows",), {})))
-    assert warnings(topology, topology, ["rows"], is_dry_run=True) == []  # or it would be shown twice
+    review = review_deploy(topology.plan, topology.plan, savepoint, Adjustments(["rows"]))
+    print_dry_run("shop", review, DeployOutput(as_json=False))
+    assert capsys.readouterr().out.count(warning) == 1
     assert warnings(topology, topology, ["*"]) == warnings(topology, topology) == []
 
 

@@ -4,7 +4,8 @@ import pytest
 
 from kit.queries import run, table
 from rainband import LocalCluster, Refused
-from rainband.client.previews import expected_savepoint, outcomes
+from rainband.client.previews import expected_savepoint
+from rainband.client.review import outcomes
 from rainband.client.savepoints import UNCHANGED
 from rainband.error_kinds import with_reason
 from rainband.errors import UsageError

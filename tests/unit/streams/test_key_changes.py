@@ -4,7 +4,8 @@ import pytest
 from msgspec import structs
 
 from kit.timed_rows import CONFIG, backlog, timed_cluster, timed_rows
-from rainband.cli.deploy_checks import warn_of_key_changes
+from rainband.client.review import review_deploy
+from rainband.client.savepoints import Adjustments
 from rainband.streams import StreamBuilder
 from rainband.streams.fingerprints import fingerprint_function
 
@@ -75,9 +76,7 @@ def job(key):
 
 
 def warnings_of(before, after, dropped=(), renamed=None):
-    warnings = []
-    warn_of_key_changes(before, after, dropped, renamed or {}, warnings.append)
-    return warnings
+    return review_deploy(before, after, None, Adjustments(dropped, renamed or {})).warnings
 
 
 def test_submit_warns_unless_the_state_is_dropped_or_confirmed():

@@ -1,0 +1,115 @@
+"""What `submit` reports about failed rows, and about where each spout starts."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+
+from rainband.checkpoints.source_changes import describe_start
+from rainband.topology.components import Sink, can_seek
+from rainband.topology.delivery import AT_LEAST_ONCE, delivery_of, is_at_least_once
+from rainband.topology.graph import Topology
+from rainband.topology.plan import ComponentPlan, Plan
+from rainband.topology.streams import DEAD_LETTERS
+
+GUARANTEES = {
+    "replays": "failed rows are replayed",
+    "own fail()": "its fail() handles failed rows",
+    "reports only": "failed rows are counted, but not replayed",
+    "untracked": "it emits without message ids, so failed rows go unnoticed",
+}
+WITH_STATE = {
+    "replays": "rows count exactly once until its own process dies; then it starts over",
+    "own fail()": "rows count exactly once until its own process dies; then it depends on the source",
+    "reports only": "rows since the last checkpoint are lost when a process dies",
+    "untracked": "rows since the last checkpoint are lost when a process dies",
+}
+REPEATS = "without position() it starts over whenever autoscaling changes the size"
+WRITES_EARLY = "each row is written at least once, without waiting for a checkpoint; rows may repeat after a crash"
+UNREAD = "a row that keeps failing becomes a dead letter, and is reported as an error"
+
+
+def report_guarantee(
+    topology: Topology, before: tuple[str, ...] | None, report: Callable[[str], None]
+) -> dict[str, object]:
+    """Say what happens to rows when something fails, and where the spouts start. Returns the same for --json.
+
+    `before` has the spouts from whose positions they can continue, or is None if there was no topology before.
+    """
+    spouts = [c for _, c in sorted(topology.plan.components.items()) if c.kind == "spout"]
+    starts = {spout.id: start_of(topology.components[spout.id], spout, before) for spout in spouts}
+    unread = unread_dead_letters(topology.plan)
+    deliveries = {name: mode for name in topology.plan.components if (mode := delivery_of(topology.plan, name))}
+    has_early_sink = AT_LEAST_ONCE in deliveries.values()
+    guarantee = "exactly once" if topology.plan.has_state and not has_early_sink else "at least once"
+    of_state = "; state stays exactly once" if has_early_sink else ""
+    report(f"guarantee: {guarantee}, as far as the spouts and sinks allow it{of_state}")
+    for line in promises(topology, spouts, starts, unread):
+        report(line)
+    return {
+        "guarantee": guarantee,
+        "spouts": {spout.id: spout.guarantee for spout in spouts},
+        "delivery": deliveries,
+        "starts": starts,
+        "unread_dead_letters": unread,
+    }
+
+
+def unread_dead_letters(plan: Plan) -> list[str]:
+    """The spouts that have a stream of dead letters to which no bolt subscribes."""
+    read = {source.component for c in plan.components.values() for source in c.inputs if source.stream == DEAD_LETTERS}
+    return [
+        name
+        for name, component in sorted(plan.components.items())
+        if component.kind == "spout" and DEAD_LETTERS in component.streams and name not in read
+    ]
+
+
+def promises(
+    topology: Topology, spouts: Sequence[ComponentPlan], starts: Mapping[str, str], unread: Collection[str]
+) -> list[str]:
+    """Say what each spout and each sink contributes to the guarantee."""
+    lines = []
+    is_scaled = topology.plan.config.get("topology.autoscale.workers.max") is not None
+    for spout in spouts:
+        code = topology.components[spout.id]
+        repeats = is_scaled and not can_seek(code) and not getattr(code, "delivery_guarantee", None)
+        parts = [guarantee_of(topology, spout), starts[spout.id], REPEATS if repeats else ""]
+        parts.append(UNREAD if spout.id in unread else "")
+        lines.append(f"spout {spout.id}: {'; '.join(filter(None, parts))}")
+    for name, component in sorted(topology.components.items()):
+        if is_at_least_once(topology.plan, name):
+            lines.append(f"sink {name}: {WRITES_EARLY}")
+        elif isinstance(component, Sink):
+            lines.append(f"sink {name}: {promise_of(component)}")
+    return lines
+
+
+def guarantee_of(topology: Topology, spout: ComponentPlan) -> str:
+    """Say what happens to the rows of a spout if something fails."""
+    code = topology.components[spout.id]
+    own, seeks = str(getattr(code, "delivery_guarantee", "")), can_seek(code)
+    if not topology.plan.has_state:  # a source without a position has its limits there too
+        return "; ".join(filter(None, [GUARANTEES[spout.guarantee], "" if seeks else own]))
+    if own:
+        return own
+    return "each row counts exactly once" if seeks else WITH_STATE[spout.guarantee]
+
+
+def promise_of(sink: Sink) -> str:
+    """Say how often a sink writes a row if something fails."""
+    if sink.delivery_guarantee:
+        return sink.delivery_guarantee
+    if type(sink).write.__module__.startswith("rainband.sinks."):
+        return "each row is written once"
+    return "each row is written once, if a repeated write of the same batch changes nothing"
+
+
+def start_of(spout: object, plan: ComponentPlan, before: tuple[str, ...] | None) -> str:
+    """Say where a spout starts to read. `before` has the spouts from which a new topology can continue."""
+    if before is not None and plan.id in before:
+        return "resumes where the old one stopped"
+    if can_seek(spout):
+        return f"starts {describe_start(plan.start)}"
+    if before is None or getattr(spout, "delivery_guarantee", None):  # a queue knows where to go on
+        return ""
+    return "starts over, because it has no position()"

@@ -1,0 +1,372 @@
+"""Runs a topology for `rainband local` and `builder.run()`, with the same code that runs in workers."""
+
+from __future__ import annotations
+
+import contextlib
+import gc
+import math
+import sys
+import threading
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from msgspec.structs import replace
+
+from rainband.cli.daemons import log_to_stderr, stopped_by_signals
+from rainband.cli.debugging import Debugger
+from rainband.cli.exit_deadline import ExitDeadline
+from rainband.cli.failures import FirstErrors, describe_error, group_errors, rows_lost, side_notes
+from rainband.cli.from_storm import StormTarget
+from rainband.cli.options import parse_renames
+from rainband.cli.output import escape_controls, format_table, print_json, print_note, print_nothing, print_text
+from rainband.cli.progress import has_end, status_line, wait_for_news, with_bar
+from rainband.cli.requirements import install_requirements, with_requirements
+from rainband.cli.stopped_line import StoppedLine, retry_times_s
+from rainband.cli.targets import load_target, print_warnings, silence_user_code, topology_settings
+from rainband.clock import Clock, SystemClock
+from rainband.config.options import FIXED_SIZE
+from rainband.errors import NotReached, TopologyNotFound, UsageError, UserCodeFailed
+
+if TYPE_CHECKING:
+    from rainband.local.cluster import LocalCluster, LocalRunning
+    from rainband.local.engine import Engine
+    from rainband.records.heartbeats import ErrorRecord
+    from rainband.records.statistics import ComponentStatistics, Statistics
+    from rainband.topology.graph import Topology
+
+REPORT_S = 2.0
+REDRAW_S = 0.25
+SAVE_S = 2.0  # less than the time that ExitDeadline grants
+ONE_PROCESS = "the {workers} workers take turns in this process: add --processes to use more cores"
+
+
+@dataclass(frozen=True, kw_only=True)
+class LocalOptions:
+    """The options of `rainband local`."""
+
+    arguments: tuple[str, ...] = ()
+    workers: int | None = None
+    processes: bool = False
+    state: str | None = None
+    bounded: bool = False
+    drop_state: tuple[str, ...] = ()
+    rename_state: tuple[str, ...] = ()
+    skip_unloadable: bool = False
+    requirements: tuple[str, ...] = ()
+    wheels: str | None = None
+    secrets: str | None = None
+    config_file: str | None = None
+    settings: tuple[str, ...] = ()
+    timeout_s: float | None = None
+    for_s: float | None = None
+    as_json: bool = False
+    verbose: bool = False
+    storm: StormTarget | None = None
+
+    @property
+    def limit_s(self) -> float | None:
+        """The shorter of --for and --timeout."""
+        return min((limit for limit in (self.for_s, self.timeout_s) if limit is not None), default=None)
+
+
+def run_locally(target: str | Topology, options: LocalOptions) -> int:
+    """Run a topology, or the one that FILE[:NAME] names, and print its summary. Returns the exit code."""
+    if options.bounded and options.state is not None:
+        problem = "--bounded closes all windows, so a later run from the same --state would emit them again"
+        raise UsageError(problem, "Use only one of them")
+    clock = SystemClock()
+    debugger = Debugger()
+    processes = options.processes
+    note = print_nothing if options.as_json else print_note
+    with silence_user_code(options.as_json), contextlib.ExitStack() as stack:
+        topology, warnings = prepare_topology(target, options)
+        log_to_stderr(verbose=False)  # after loading the file, which may configure logging itself
+        began = clock.now()
+        cluster = start_cluster(stack, options, debugger)
+        until = math.inf if options.limit_s is None else began + options.limit_s
+        start, repeats = ("", []) if options.state is None else describe_start(topology, Path(options.state))
+        warnings += tuple(repeats)
+        first_errors = FirstErrors(
+            lambda text: None if debugger.has_quit else note(text),
+            topology.warnings,
+            tracebacks=not isinstance(target, str),  # `python job.py` has no -v
+        )
+        interrupted, broken, was_drained = False, "", False
+        try:
+            running = cluster.submit(
+                topology,
+                config=None if processes else FIXED_SIZE,
+                drop_state=options.drop_state,
+                rename_state=parse_renames(options.rename_state),
+                skip_unloadable=options.skip_unloadable,
+            )
+            if start:
+                note("; ".join([start, *repeats]))
+            with progress_report(topology, options.as_json, debugger) as (report, every_s):
+                wait = wait_for_news(cluster, topology)
+                broken, was_drained = watch(
+                    running, first_errors, processes, clock, until, report, every_s, wait, retry_times_s(topology)
+                )
+        except KeyboardInterrupt:
+            interrupted, running = True, interrupted_topology(cluster, topology.name)
+        if debugger.has_quit:
+            note(f"{topology.name} stopped because you quit the debugger")
+            raise KeyboardInterrupt
+        if options.state is not None and not running.failure():
+            save_last_rows(cluster, running)
+        if not processes:
+            cluster.do(check_attributes)
+        statistics, errors = running.statistics(), running.errors()
+        statistics = replace(statistics, drained=statistics.drained or was_drained)
+        first_errors.update(running, statistics)
+    if options.as_json or not never_ran(statistics, processes):
+        _summarise(statistics, errors, warnings, clock.now() - began, options.as_json, options.verbose, first_errors)
+    if interrupted:
+        raise KeyboardInterrupt
+    return judge_run(topology.name, statistics, broken, options)
+
+
+def prepare_topology(target: str | Topology, options: LocalOptions) -> tuple[Topology, tuple[str, ...]]:
+    """Load the topology, apply the options, and print its warnings. Returns those too, for --json."""
+    settings = topology_settings(options.config_file, options.settings, options.workers)
+    warnings: list[str] = []
+    pinned: list[str] = []
+    if isinstance(target, str):
+        pinned = install_requirements(target, options.requirements, options.wheels, warnings, submitting=False)
+        topology = load_target(target, options.arguments, settings, None, options.storm)
+    else:
+        topology = target.with_config(settings) if settings else target
+    topology = with_requirements(topology.bounded() if options.bounded else topology, pinned)
+    if options.bounded:
+        print_note(describe_sinks(topology))
+    if not options.as_json:
+        print_warnings(topology)
+    warnings += topology.warnings
+    if "topology.workers" in settings and topology.plan.workers > 1 and not options.processes:
+        warnings.append(ONE_PROCESS.format(workers=topology.plan.workers))
+        if not options.as_json:
+            print_note(warnings[-1])
+    return topology, tuple(warnings)
+
+
+def start_cluster(stack: contextlib.ExitStack, options: LocalOptions, debugger: Debugger) -> LocalCluster:
+    """Start a cluster, and set this process up like a worker. Closing `stack` undoes both."""
+    from rainband import LocalCluster
+    from rainband.local.printed_lines import LOG_SETTINGS
+    from rainband.worker.scheduling.garbage import GC_THRESHOLDS
+
+    exit_deadline = ExitDeadline(options.as_json)
+    if threading.current_thread() is threading.main_thread():  # only that one can handle signals
+        stack.enter_context(stopped_by_signals(lambda: exit_deadline.due(0.0, 130, "the interrupt")))
+    stack.enter_context(exit_deadline)
+    stack.callback(gc.set_threshold, *gc.get_threshold())
+    gc.set_threshold(*GC_THRESHOLDS)  # as in a worker. A LocalCluster leaves its caller's process alone
+    config = LOG_SETTINGS if options.processes else None
+    cluster = LocalCluster(
+        processes=options.processes, check_values="sample", config=config, secrets=options.secrets, state=options.state
+    )
+    if cluster._processes is not None:
+        cluster._processes.follow_prints(print_for_worker)
+    else:
+        exit_deadline.watch(cluster)
+        stack.enter_context(cluster.do(debugger.watching))
+    stack.enter_context(cluster)
+    if options.limit_s is not None:
+        exit_deadline.due(options.limit_s, NotReached.exit_code, f"the timeout of {options.limit_s:g} s")
+    return cluster
+
+
+def judge_run(name: str, statistics: Statistics, broken: str, options: LocalOptions) -> int:
+    """Return the exit code of a run that has ended. Raises UserCodeFailed or NotReached."""
+    if never_ran(statistics, options.processes):
+        raise UserCodeFailed(f"{name} cannot start, because open or prepare raised an error")
+    if statistics.failure:
+        reason = statistics.failure.splitlines()[0].rstrip(".")
+        raise UserCodeFailed(f"{name} has failed: {reason}", "Correct it, and run it again")
+    if broken:
+        raise UserCodeFailed(f"{name} has stopped at {broken.rstrip('.')}", "Correct it, and run it again")
+    if options.for_s is not None and options.for_s == options.limit_s and not statistics.drained:
+        only_failed = any(one.errors and not (one.emitted or one.acked) for one in _components(statistics))
+        return 1 if rows_lost(statistics) or only_failed else 0
+    if not statistics.drained:
+        fix = "Spouts must call finish() when they have no more rows. If they never do, use --for"
+        if statistics.retrying:
+            fix = f"{statistics.retrying:,} rows failed and are waiting for a retry"
+        raise NotReached(f"{name} was not drained after {options.timeout_s} s", fix)
+    return 1 if gave_up(statistics) else 0
+
+
+def print_for_worker(stream_name: str, text: str) -> None:
+    stream = getattr(sys, stream_name)
+    encoding = stream.encoding or "utf-8"
+    shown = escape_controls(text) if stream.isatty() else text
+    stream.write(shown.encode(encoding, "backslashreplace").decode(encoding))
+    stream.flush()
+
+
+def check_attributes(engine: Engine) -> None:
+    """Tasks do this when they close, which would be too late for the summary."""
+    for worker in engine.running_workers():
+        for bolt in worker.wiring.local_bolts.values():
+            bolt.check_attributes()
+
+
+def interrupted_topology(cluster: LocalCluster, name: str) -> LocalRunning:
+    """It may run before its submit has returned. Raises KeyboardInterrupt again if it was not started."""
+    try:
+        return cluster.topology(name)
+    except TopologyNotFound:
+        raise KeyboardInterrupt from None
+
+
+def describe_start(topology: Topology, state: Path) -> tuple[str, list[str]]:
+    """Where the run starts, and a warning for each spout that reads its rows again."""
+    from rainband.local.storage import has_run
+    from rainband.topology.components import can_seek
+
+    if not has_run(state, topology.plan):
+        return f"{topology.name} starts from the beginning, and keeps its state in {state}", []
+    spouts = [name for name, component in topology.plan.components.items() if component.kind == "spout"]
+    again = [name for name in spouts if not can_seek(topology.components[name])]
+    again = [name for name in again if not getattr(topology.components[name], "delivery_guarantee", "")]
+    repeats = [f"spout {name} starts over, because it has no position()" for name in again]
+    return f"{topology.name} continues from {state}", repeats
+
+
+def describe_sinks(topology: Topology) -> str:
+    """A bounded run changes nothing at its sources, but people must know that its sinks write."""
+    sinks = [(name, each) for name, each in topology.plan.components.items() if each.sink_key is not None]
+    named = ", ".join([f"{name} ({each.type_name.rpartition(':')[2]})" for name, each in sinks])
+    writers = f"these sinks write as usual: {named}" if sinks else "it has no sinks"
+    return f"{topology.name} reads each source up to its current end; {writers}"
+
+
+def save_last_rows(cluster: LocalCluster, running: LocalRunning) -> None:
+    """Give the pending rows a moment to reach a checkpoint, so that the next run need not repeat their side effects."""
+    running.deactivate()
+    with contextlib.suppress(NotReached):
+        running.wait_until(lambda now: not now.pending and cluster.do(lambda engine: engine.is_saved()), SAVE_S)
+
+
+@contextlib.contextmanager
+def progress_report(
+    topology: Topology, as_json: bool, debugger: Debugger
+) -> Iterator[tuple[Callable[[Statistics], None], float]]:
+    """How to show progress, and how often. Input that ends has a bar, which stays in place on a terminal."""
+    has_bar = not as_json and has_end(topology)
+    is_in_place = has_bar and sys.stderr.isatty()
+    with status_line(debugger) if is_in_place else contextlib.nullcontext(print_note) as show:
+
+        def report(now: Statistics) -> None:
+            if not as_json and not debugger.has_opened:
+                show(with_bar(now, progress(now)) if has_bar else progress(now))
+
+        yield report, REDRAW_S if is_in_place else REPORT_S
+
+
+def watch(
+    running: LocalRunning,
+    first_errors: FirstErrors,
+    processes: bool,
+    clock: Clock,
+    until: float,
+    report: Callable[[Statistics], None],
+    every_s: float,
+    wait: Callable[[float], bool],
+    retries_s: dict[str, float] | None = None,
+) -> tuple[str, bool]:
+    """Report errors and progress until the topology is drained, a worker cannot start, or it is `until`.
+
+    Returns the reason if broken code stops the line before that, and whether it was drained. A later look may not say
+    so, while a sink is told of the next checkpoint.
+    """
+    stopped = StoppedLine(retries_s)
+    reported = clock.now()
+    statistics = running.statistics()
+    while not statistics.drained:
+        first_errors.update(running, statistics)
+        now = clock.now()
+        stopped.update(statistics, [*first_errors.notices, *first_errors.latest], now)
+        if stopped.reason or statistics.failure or now >= until or never_ran(statistics, processes):
+            return stopped.reason, False
+        if now >= reported + every_s:
+            reported = now
+            report(statistics)
+        if wait(min(until, reported + every_s, stopped.due_at) - now):
+            statistics = running.statistics()
+    return "", True
+
+
+def never_ran(statistics: Statistics, processes: bool) -> bool:
+    """Whether a worker cannot start. In this process only `open` and `prepare` can stop it, elsewhere also a kill."""
+    from rainband.client.running import crash_loop
+
+    if processes:
+        return crash_loop(statistics) != ""
+    return statistics.errors > 0 and statistics.workers_running < statistics.workers_wanted
+
+
+def progress(statistics: Statistics) -> str:
+    """One line with the progress so far."""
+    unusual = [name for name in ("retrying", "dead_letters", "late") if getattr(statistics, name)]
+    names = ["acked", "pending", *unusual, "errors"]
+    return ", ".join(f"{getattr(statistics, name):,} {name.replace('_', ' ')}" for name in names)
+
+
+def gave_up(statistics: Statistics) -> bool:
+    """Whether rows were given up or lost, or failed without a replay, or there were errors and no row is tracked."""
+    tracked = statistics.acked + statistics.failed > 0
+    return bool(rows_lost(statistics) or statistics.failed > statistics.replayed or (statistics.errors and not tracked))
+
+
+def _summarise(
+    statistics: Statistics,
+    errors: tuple[ErrorRecord, ...],
+    warnings: tuple[str, ...],
+    seconds: float,
+    as_json: bool,
+    verbose: bool,
+    first_errors: FirstErrors,
+) -> None:
+    from rainband.metrics.causes import cause_in
+
+    names = ("name", "drained", "emitted", "acked", "failed", "replayed", "dead_letters", "lost", "pending", "errors")
+    if as_json:
+        document = {name: getattr(statistics, name) for name in (*names, "late", "evicted", "health")}
+        notices = [error for error in errors if not error.count and error.error not in warnings]
+        warnings += tuple(dict.fromkeys([describe_error(error, labels=statistics.labels) for error in notices]))
+        warnings += (*sorted(first_errors.advised), *side_notes(statistics))
+        document |= {"seconds": round(seconds, 3), "warnings": warnings}
+        print_json({**document, "components": statistics.components, "failures": errors})
+        return
+    columns = ["component", "tasks", "executed", "emitted", "acked", "failed", "errors"]
+    columns += [name for name in ("dead_letters", "late") if getattr(statistics, name)]
+    rows = [
+        # What a spout executes are calls, however many rows each of them reads.
+        [None if (name, one.kind) == ("executed", "spout") else getattr(one, name) for name in columns]
+        for one in _components(statistics)
+    ]
+    print_text(format_table(rows, [name.replace("_", " ") for name in columns]))
+    for line in side_notes(statistics):
+        print_text(line)
+    for error, count in group_errors(errors, statistics):
+        is_shown = first_errors.tasks_that_noticed(error) or first_errors.by_component.get(error.component) == error
+        is_shown = is_shown or (error.component, cause_in(error)) in first_errors.traced
+        if count > 1 or verbose or not is_shown:
+            print_note(describe_error(error, count, statistics.labels))
+        if verbose and error.traceback:
+            print_note(error.traceback.rstrip())
+    hint = "" if first_errors.tracebacks else "-v shows tracebacks"
+    after = "next: rainband up, rainband submit FILE" if verbose or not errors else hint
+    parts = [f"{_end(statistics)} after {seconds:.1f} s", rows_lost(statistics), after]
+    print_text("; ".join(filter(None, parts)))
+
+
+def _components(statistics: Statistics) -> list[ComponentStatistics]:
+    return [c for name, c in sorted(statistics.components.items()) if not name.startswith("__")]
+
+
+def _end(statistics: Statistics) -> str:
+    return "drained" if statistics.drained else "stopped"

@@ -1,0 +1,76 @@
+"""Loads the topology that a command names, with the settings from its options."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import sys
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Any
+
+from rainband.cli import options
+from rainband.cli.from_storm import StormTarget
+from rainband.cli.output import one_line, print_note
+from rainband.cli.sql_files import is_sql_file, load_sql_topology
+from rainband.errors import UsageError
+
+if TYPE_CHECKING:
+    from rainband.topology.graph import Topology
+
+
+def load_target(
+    target: str,
+    arguments: tuple[str, ...],
+    settings: dict[str, Any],
+    name: str | None,
+    storm: StormTarget | None = None,
+) -> Topology:
+    """Load the topology that FILE[:NAME], MODULE[:NAME] or FILE.sql names, and apply `settings` to it.
+
+    The caller must print its `warnings`. Raises what `load_topology` raises.
+    """
+    from rainband.packaging.bundle import load_topology
+
+    file, attribute = options.split_target(target)
+    if not file:
+        raise UsageError(f"there is no file name in {target!r}", "Write FILE, FILE:NAME or MODULE:NAME")
+    with without_log("rainband.topology"):  # it would log the warnings, too
+        if storm is not None:
+            topology = storm.load(file, arguments, settings)
+        elif is_sql_file(file):
+            topology = load_sql_topology(file)
+        else:
+            topology = load_topology(file, attribute, list(arguments))
+    if name is not None:
+        settings = {**settings, "topology.name": name}
+    return topology.with_config(settings) if settings else topology
+
+
+@contextlib.contextmanager
+def without_log(name: str) -> Iterator[None]:
+    """Turn off the logger `name` inside this block."""
+    logger = logging.getLogger(name)
+    before, logger.disabled = logger.disabled, True
+    try:
+        yield
+    finally:
+        logger.disabled = before
+
+
+def print_warnings(topology: Topology) -> None:
+    """Print each warning as one line on stderr."""
+    for warning in topology.warnings:
+        print_note(one_line(f"warning: {warning}"))
+
+
+def silence_user_code(as_json: bool) -> contextlib.AbstractContextManager[object]:
+    """With --json, only the result may go to stdout. So send to stderr what user code prints."""
+    return contextlib.redirect_stdout(sys.stderr) if as_json else contextlib.nullcontext()
+
+
+def topology_settings(config_file: str | None, settings: tuple[str, ...], workers: int | None) -> dict[str, Any]:
+    """The settings of topologies and components among those that were given, without those of daemons."""
+    from rainband.config.options import COMPONENT, TOPOLOGY
+    from rainband.config.settings import select_scopes
+
+    return select_scopes(options.load_settings(config_file, settings, topology_workers=workers), TOPOLOGY, COMPONENT)

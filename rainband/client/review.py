@@ -1,0 +1,224 @@
+"""The review of a deploy: what changes when a new plan follows an old one. Pure.
+
+The command line, `Client.dry_run`, the web UI and the editor all show it. `previews.py` fetches its inputs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from datetime import datetime
+from typing import Any
+
+from msgspec.structs import replace
+
+from rainband.checkpoints.key_changes import find_key_changes
+from rainband.checkpoints.mapping import OPTIONAL, StateMapping, keeps_nothing, savepoint_of_positions
+from rainband.checkpoints.new_columns import QUERY, NewColumns, notice_of
+from rainband.checkpoints.source_changes import describe_start, field_notices, snapshot_notices, start_notices
+from rainband.client.kept_settings import changed_settings, kept_settings
+from rainband.client.savepoints import Adjustments
+from rainband.config.masking import masked
+from rainband.error_kinds import STATE_MISMATCH
+from rainband.errors import Refused
+from rainband.records.checkpoints import Checkpoint
+from rainband.records.deploys import KeptVersion, Outcome
+from rainband.topology.delivery import is_at_least_once
+from rainband.topology.plan import ComponentPlan, Plan
+
+REQUIREMENTS_FIX = ". Pass --requirements FILE again, or --requirements none to confirm"
+
+
+class Review(list[Outcome]):
+    """What a deploy would do: a list with the `Outcome` of each component, and attributes for all other changes."""
+
+    def __init__(self, outcomes: Iterable[Outcome] = ()) -> None:
+        super().__init__(outcomes)
+        self.warnings: list[str] = []
+        self.notices: list[str] = []  # about options and columns that do not apply to the rows already read
+        self.changed_settings: dict[str, dict[str, Any]] = {}
+        self.kept_settings: dict[str, Any] = {}
+        self.repeats: list[str] = []  # what a rollback with state does a second time
+        self.labels: dict[str, str] = {}
+        self.has_old_version = False
+
+    def __repr__(self) -> str:
+        changes = [f"{name}={value!r}" for name, value in vars(self).items() if value and name != "has_old_version"]
+        return f"Review({', '.join([super().__repr__(), *changes])})"
+
+    @property
+    def refused(self) -> bool:
+        """Whether the cluster would reject the deploy."""
+        return any(outcome.result == "refused" for outcome in self)
+
+
+def review_deploy(
+    running: Plan | None,
+    new: Plan,
+    savepoint: Checkpoint | None,
+    adjustments: Adjustments,
+    *,
+    rollback_to: KeptVersion | None = None,
+    with_state: bool = False,
+) -> Review:
+    """Compare `new` with the `running` plan or, without one, with the plan of the `savepoint` that it starts from.
+
+    A wrong name in `adjustments` leaves the review without outcomes, because only the deploy itself may refuse.
+    """
+    review = Review()
+    with suppress(Refused):
+        review += outcomes(savepoint, new, adjustments)
+    review.labels = new.labels
+    old = running or (Plan.decode(savepoint.plan) if savepoint else None)
+    if old is None:
+        return review
+    review.has_old_version = True
+    kept = kept_settings(running.config, new.config) if running else {}
+    review.kept_settings = masked(kept)
+    review.changed_settings = changed_settings(old.config, {**new.config, **kept})
+    if old.config.get("topology.requirements") and not new.config.get("topology.requirements"):
+        successor = f"version {rollback_to.version.number}" if rollback_to else "the new one"
+        review.warnings.append(
+            f"the {'running' if running else 'saved'} version of {new.name} has requirements, but {successor} has "
+            f"none, so its workers will lack those packages{'' if rollback_to else REQUIREMENTS_FIX}"
+        )
+    if rollback_to and with_state:  # the current state plays no part
+        review.repeats = repeated(new, moment(rollback_to.version.ended_at or 0.0))
+        return review
+    if adjustments.from_last_checkpoint and old.has_state:
+        review.warnings.append(describe_last_checkpoint(old))
+    if columns := sorted({column for added in NewColumns(new, old.components).added.values() for column in added}):
+        review.notices.append(notice_of(columns))
+    if mapping := map_state(old, new, adjustments):
+        review.warnings += [notice for _, notice in find_key_changes(mapping)]
+        review.notices += find_source_changes(mapping)
+    return review
+
+
+def map_state(old: Plan, new: Plan, adjustments: Adjustments) -> StateMapping | None:
+    """Return where the state of `old` goes in `new`, or None if the adjustments do not fit it."""
+    try:
+        return StateMapping(savepoint_of_positions(old, {}, *adjustments.checked()), new)
+    except Refused:  # they may name what an even earlier version had, and the deploy reports wrong names
+        return None
+
+
+def describe_last_checkpoint(running: Plan) -> str:
+    """Say what --from-last-checkpoint may repeat or lose in this topology."""
+    effects = ["Later rows are processed again, so bolts may repeat their side effects"]
+    effects += [f"sink {name} may write rows twice" for name in running.components if is_at_least_once(running, name)]
+    _, without_position = running.without_return()
+    effects += [
+        f"spout {name} has no position, so those rows are lost unless its source repeats them"
+        for name in without_position
+    ]
+    return f"if {running.name} cannot save its state in time, it resumes from its last checkpoint. {'; '.join(effects)}"
+
+
+def find_source_changes(mapping: StateMapping) -> Iterator[str]:
+    """Yield a notice for each option of a spout that does not apply to what it has already read."""
+    for name, old in sorted(mapping.old.components.items()):
+        yield from snapshot_notices(name, mapping)
+        spout = mapping.new.components.get(mapping.component(name))
+        if spout is None or not old.seeks:
+            continue
+        yield from start_notices(spout.id, old.start, spout.start)
+        if spout.captures_changes and "default" in old.streams and "default" in spout.streams:
+            yield from field_notices(spout.id, old.streams["default"].fields, spout.streams["default"].fields)
+
+
+def repeated(plan: Plan, since: str) -> list[str]:
+    """Say what happens a second time when a topology returns to its state of `since`."""
+    lines = [f"spouts that have a position read the rows since {since} again, and bolts repeat their side effects"]
+    failing, skipping = plan.without_return()
+    lines += [
+        f"spout {name} fails if it has read anything since {since}, because the database discards consumed changes. In "
+        "that case, start over with a new snapshot: submit --replace --drop-state '*'"
+        for name in failing
+    ]
+    lines += [f"spout {name} cannot read rows again, so the state lacks its rows since {since}" for name in skipping]
+    for name, component in sorted(plan.components.items()):
+        if component.sink_key is not None:
+            key = ", ".join(component.sink_key)
+            effect = f"they replace the rows with the same {key}" if key else "they are added to what it has written"
+            lines.append(f"sink {name} will repeat the results since {since}: {effect}")
+        elif component.stateful and not (component.states or component.waits or component.has_records):
+            lines.append(f"{name} will repeat the results since {since}")  # earlier releases did not mark sinks
+    return lines
+
+
+def moment(wall: float) -> str:
+    return f"{datetime.fromtimestamp(wall):%Y-%m-%d %H:%M:%S}"
+
+
+def outcomes(savepoint: Checkpoint | None, plan: Plan, adjustments: Adjustments) -> list[Outcome]:
+    """One for each new component, for what is dropped, and for each refusal. Raises Refused for wrong names."""
+    components = [one for _, one in sorted(plan.components.items()) if one.kind != "system"]
+    if savepoint is None:
+        return [with_step(without_predecessor(component), plan) for component in components]
+    mapping = StateMapping(adjustments.apply(savepoint), plan)
+    refused = [
+        Outcome(name, "refused", why, fix, refusal_reason(name, mapping)) for name, why, fix in mapping.problems()
+    ]
+    refused_names = {outcome.component for outcome in refused}
+    expected = [outcome_of(component, mapping) for component in components] + list(dropped(mapping))
+    results = [outcome for outcome in expected if outcome.component not in refused_names] + refused
+    return [with_step(outcome, plan if outcome.component in plan.components else mapping.old) for outcome in results]
+
+
+def with_step(outcome: Outcome, plan: Plan) -> Outcome:
+    """Add the SQL step of its component. Of several fused steps, that is the last one."""
+    steps = [step.name for step in plan.steps if outcome.component in step.components]
+    if not steps:
+        return outcome
+    component = plan.components[outcome.component]
+    keeps_state = bool(component.states) and OPTIONAL not in component.layout
+    return replace(outcome, step=steps[-1], keeps_step_state=keeps_state)
+
+
+def refusal_reason(name: str, mapping: StateMapping) -> str:
+    if not name:
+        return "no_state"
+    follower = mapping.component(name)
+    if not follower:
+        return STATE_MISMATCH
+    was, now = mapping.old.components[name].layout.get(QUERY), mapping.new.components[follower].layout.get(QUERY)
+    if was and now and was != now and not mapping.new_columns.explain(follower, QUERY, was):
+        return "changed_expressions"
+    return STATE_MISMATCH
+
+
+def outcome_of(new: ComponentPlan, mapping: StateMapping) -> Outcome:
+    """What a component of the new version takes over."""
+    taken = []
+    for name, old in sorted(mapping.old.components.items()):
+        origin = f" of '{name}'" * (name != new.id)
+        if mapping.component(name) == new.id and name in mapping.positioned:
+            taken.append(f"the position{origin}")
+        elif mapping.component(name) == new.id and old.stateful and not (old.states or keeps_nothing(old)):
+            taken.append(f"what waits{origin}")
+        taken += [f"the state {name}.{state}" for state in old.states if mapping.state(name, state)[0] == new.id]
+    if taken:
+        return Outcome(new.id, "continues", f"with {', '.join(taken)}")
+    outcome = without_predecessor(new)
+    return replace(outcome, why="; ".join([outcome.why, *snapshot_notices(new.id, mapping)]))
+
+
+def without_predecessor(new: ComponentPlan) -> Outcome:
+    if new.kind == "spout" and not new.seeks:
+        why = "it has no position(), so its source decides where it begins"
+        return Outcome(new.id, "keeps nothing", why, reason="no_position")
+    if new.kind == "spout":
+        return Outcome(new.id, "starts over", f"it reads {describe_start(new.start)}", reason="from_beginning")
+    if new.stateful and not keeps_nothing(new):
+        return Outcome(new.id, "starts over", "it starts without state", reason="without_state")
+    return Outcome(new.id, "keeps nothing")
+
+
+def dropped(mapping: StateMapping) -> Iterator[Outcome]:
+    for name, old in sorted(mapping.old.components.items()):
+        lost = [f"the state {name}.{state}" for state in old.states if not mapping.state(name, state)[0]]
+        if not mapping.component(name) and name in mapping.positioned:
+            lost.append("its position")
+        if lost:
+            yield Outcome(name, "dropped", f"it loses {', '.join(lost)}")
