@@ -13,6 +13,7 @@ from rainband.cli.output import one_line
 from rainband.metrics.causes import by_cause, cause_in
 from rainband.metrics.health import lateness_advice, rows
 from rainband.records.heartbeats import CLEANUP_CUT_OFF
+from rainband.records.spares import NO_SPARE
 
 if TYPE_CHECKING:
     from rainband.client.running import Running
@@ -135,7 +136,7 @@ class FirstErrors:
         self.seen = seen
         self.latest = running.errors()
         for error in self.latest:
-            if error.code == CLEANUP_CUT_OFF:  # of an earlier worker, which ShutdownWatch reports
+            if error.code in (CLEANUP_CUT_OFF, NO_SPARE):  # ShutdownWatch reports these
                 continue
             if error.count == 0 and error not in self.notices:
                 # Each task of a component may report the same notice.

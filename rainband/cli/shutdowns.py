@@ -1,4 +1,4 @@
-"""Lets a command that stops workers report those whose `cleanup` was cut off."""
+"""Lets a command that stops workers report those whose `cleanup` was cut off, and why others start slowly."""
 
 from __future__ import annotations
 
@@ -18,12 +18,13 @@ class ShutdownWatch:
 
     def __init__(self, running: Running) -> None:
         self.running = running
-        self.earlier = running._shutdowns(0).cut_off
+        self.earlier = running._shutdowns(0)
 
     def report(self, note: Callable[[str], None] | None, timeout_s: float | None) -> list[str]:
         """Wait until the stopped workers have ended, and print the warnings. Returns them for --json."""
         found = self.running._shutdowns(WAIT_S if timeout_s is None else timeout_s)
-        warnings = [describe_error(error) for error in found.cut_off if error not in self.earlier]
+        warnings = [describe_error(error) for error in found.cut_off if error not in self.earlier.cut_off]
+        warnings += [notice.error for notice in found.slow_starts if notice not in self.earlier.slow_starts]
         if found.stopping:
             warnings.append(f"{found.stopping} worker(s) of {self.running.name} are still shutting down")
         if note is not None:

@@ -60,6 +60,9 @@ def list_command(client: Client, as_json: bool, verbose: bool) -> None:
             for s in cluster.supervisors
         ]
         print_text(format_table(supervisors, ("supervisor", "host", "slots", "used", "state", "release", "reserved")))
+        for s in cluster.supervisors:
+            if s.spares:
+                print_text(f"supervisor {s.supervisor} has {count(s.spares, 'spare worker')}")
         for t in topologies:
             if t.resources:
                 print_text(f"{t.name} asks for {amounts_text(t.resources)}")

@@ -1,9 +1,10 @@
 """The steps of a deploy whose code has been uploaded. Until the last one, the old version can simply continue.
 
     load the new code on the cluster        the old version runs
+    start spare workers                     only with topology.spare.workers
     copy its state, and load that           only if it is large: see nimbus/deploys/early_copies.py
     take a savepoint of the old version     its spouts pause
-    load the rest with the new code
+    load the rest with the new code         in the process that has stayed since the first step
     submit                                  Nimbus ends the old version, keeps it for a rollback, and starts the new one
 """
 
@@ -20,10 +21,20 @@ from msgspec.structs import replace
 from rainband.client.blobs import Control, expect, is_uploaded
 from rainband.client.kept_settings import with_kept_settings, with_state_changes_of
 from rainband.client.savepoints import POLL_MAX_S, Adjustments, take_over_state
-from rainband.errors import NotUploaded, Refused, SavepointOutdated, TopologyNotFound, TopologyUnreadable, WireError
+from rainband.errors import (
+    ClusterUnavailable,
+    NotUploaded,
+    RainbandError,
+    Refused,
+    SavepointOutdated,
+    TopologyNotFound,
+    TopologyUnreadable,
+    WireError,
+)
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.deploys import CheckLoad, CopiedEarly, CopyEarly, GetVersions, KeptVersion, LoadChecked, Versions
 from rainband.records.requests import Done, Submit, TakeSavepoint
+from rainband.records.spares import SPARES, AbandonDeploy, StartSpares
 from rainband.topology.plan import Plan
 
 SAVEPOINT_TRIES = 3
@@ -47,10 +58,33 @@ def deploy(control: Control, request: Submit, adjustments: Adjustments, pause: C
         request = with_kept_settings(control, request)
     elif request.start_from is not None and request.start_from.plan:
         request = with_state_changes_of(Plan.decode(request.start_from.plan), request)
-    if request.replace or Plan.decode(request.plan).config.get("topology.requirements"):
-        check_load(control, request.plan, None, lambda: pause(POLL_MAX_S))
-    attempt = partial(_hand_over, control, request, adjustments, pause)
-    return with_fresh_savepoint(attempt) if request.replace else attempt()
+    config = Plan.decode(request.plan).config
+    wait = partial(pause, POLL_MAX_S)
+    if not request.replace:
+        if config.get("topology.requirements"):
+            check_load(control, request.plan, None, wait)
+        return _hand_over(control, request, adjustments, pause)
+    token = secrets.token_hex(16)
+
+    def attempt() -> Done:
+        if config.get(SPARES, "never") != "never":
+            _await_load(control, StartSpares(token, request.plan), wait)
+        return _hand_over(control, request, adjustments, pause)
+
+    try:
+        _await_load(control, CheckLoad(token, request.plan, begins_deploy=True, stays=not request.with_state), wait)
+        return with_fresh_savepoint(attempt)
+    except BaseException as error:
+        if not isinstance(error, ClusterUnavailable):
+            with contextlib.suppress(RainbandError):  # a Nimbus of an earlier release does not know this request
+                control.call(AbandonDeploy(token))
+        raise
+
+
+def _await_load(control: Control, request: CheckLoad | StartSpares, wait: Callable[[], None]) -> LoadChecked:
+    while not (answer := expect(control.call(request), LoadChecked)).done:
+        wait()
+    return answer
 
 
 def _hand_over(control: Control, request: Submit, adjustments: Adjustments, pause: Callable[[float], None]) -> Done:
@@ -104,9 +138,7 @@ def check_load(
     control: Control, plan: bytes, savepoint: Checkpoint | None, wait: Callable[[], None], checked: tuple[str, ...] = ()
 ) -> str:
     """Returns a description of the savepoint's values that the code cannot load, or "". Raises Refused."""
-    request = CheckLoad(secrets.token_hex(16), plan, savepoint, checked)
-    while not (answer := expect(control.call(request), LoadChecked)).done:
-        wait()
+    answer = _await_load(control, CheckLoad(secrets.token_hex(16), plan, savepoint, checked), wait)
     if not answer.has_bad_values:
         return ""
     return answer.unloadable or "the new code cannot load some stored values"

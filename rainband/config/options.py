@@ -122,6 +122,8 @@ def _options() -> Iterator[Option]:
     yield _whole("topology.savepoint.kept", 24, 1, 100_000, "how many scheduled savepoints are kept")
     yield Option("topology.requirements", "strs", (), "pip requirements that supervisors install for the topology")
     yield Option("topology.worker.imports", "strs", (), "modules that each worker imports before it loads components")
+    spares = "planned: new workers import their code before the old ones stop; always: also keep spares for crashes"
+    yield Option("topology.spare.workers", "str", "never", spares, choices=("never", "planned", "always"))
     drpc = "the DRPC servers whose requests the topology serves"
     yield Option("topology.drpc.servers", "strs", ("127.0.0.1:3774",), drpc)
     budget = "memory for state per worker; the rest spills to disk; none: keep all state in memory"

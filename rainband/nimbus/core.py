@@ -27,6 +27,7 @@ from rainband.nimbus.deploys.commands import Commands
 from rainband.nimbus.deploys.early_copies import EarlyCopies
 from rainband.nimbus.deploys.error_memory import store_new_causes
 from rainband.nimbus.deploys.load_checks import LoadChecks
+from rainband.nimbus.deploys.preparations import Preparations
 from rainband.nimbus.deploys.savepoint_requests import SavepointRequests
 from rainband.nimbus.deploys.submits import Submits
 from rainband.nimbus.deploys.transitions import Transitions
@@ -108,8 +109,9 @@ class NimbusCore:
 
         launch_s = float(self.config["nimbus.task.launch.secs"])
         self._load_checks = LoadChecks(topologies.to_notify.update)
-        self._copies = EarlyCopies(topologies, self._load_checks)
-        self._transitions = Transitions(topologies, self._copies, launch_s, now)
+        self._preparations = Preparations(topologies, launch_s)
+        self._copies = EarlyCopies(topologies, self._load_checks, self._preparations)
+        self._transitions = Transitions(topologies, self._copies, self._preparations, launch_s, now)
         self._commands = Commands(topologies, self._transitions)
         self._rescheduler = Rescheduler(topologies)
         self._drains = Drains(drained, topologies, self._transitions)
@@ -129,7 +131,9 @@ class NimbusCore:
         topologies, transitions, bundles = self._topologies, self._transitions, self._bundles
         versions_kept, settings = self.config["nimbus.versions.kept"], self.config.plain()
         manifests = self.checkpoints.manifests
-        submits = Submits(topologies, transitions, bundles, self._copies, self._load_checks, used, versions_kept)
+        submits = Submits(
+            topologies, transitions, bundles, self._copies, self._load_checks, self._preparations, used, versions_kept
+        )
         queries = Queries(topologies, self.worker_questions, self._nimbuses, settings, self._backups, manifests)
         return {
             SupervisorHeartbeat: self._heartbeat,
@@ -186,6 +190,7 @@ class NimbusCore:
         self._watch(now)
         self._copies.expire(now)
         self._transitions.advance(now)
+        self._preparations.advance(now)
         # This comes after the waits above, which may have freed slots for other topologies.
         self._rescheduler.advance(now)
         self._topologies.attempt("drain", partial(self._drains.advance, now))
@@ -263,9 +268,12 @@ class NimbusCore:
         is_first = not self._registry.is_current(beat.supervisor, beat.incarnation)
         self._heartbeats.record(beat, now, wall)
         self._shutdowns.hear(beat, now)
+        self._preparations.advance(now)  # a request may have completed a handover since the last tick
+        self._preparations.hear(beat)
         self.dead_hosts.hear(beat, is_first, now)
         self._topologies.attempt("drain", partial(self._drains.hear, beat))
         for known in self._topologies.on(beat.supervisor):
             self._autoscale(known, now, wall)
         self._rescheduler.advance(now)  # so that the reply already contains the assignments for a new supervisor
-        return self._heartbeats.reply(beat, now, self.dead_hosts.is_restarting(beat.supervisor))
+        reply = self._heartbeats.reply(beat, now, self.dead_hosts.is_restarting(beat.supervisor))
+        return self._preparations.add_orders(reply, beat.supervisor)

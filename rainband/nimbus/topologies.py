@@ -26,6 +26,7 @@ from rainband.nimbus.reporting.statistics import TopologyStatistics
 from rainband.nimbus.workers.prober import INTERVAL, Prober
 from rainband.nimbus.workers.reports import WorkerReports
 from rainband.records.checkpoints import Checkpoint
+from rainband.records.heartbeats import ErrorRecord
 from rainband.records.placement import Executor, Slot
 from rainband.records.statistics import RebalanceOutcome
 from rainband.topology.plan import Plan
@@ -67,6 +68,7 @@ class KnownTopology:
     # Since when each supervisor has reported during the wait: see `pauses.paused_and_empty`.
     heard_since: dict[str, float] = field(default_factory=dict)
     failures: FailureHistory = field(default_factory=FailureHistory)
+    slow_import: ErrorRecord | None = None  # advice for the command that deployed it
 
     def __post_init__(self) -> None:
         self.statistics = TopologyStatistics(self.reports)

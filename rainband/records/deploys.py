@@ -53,6 +53,8 @@ class CheckLoad(Record, frozen=True, tag="check_load"):
     checked: tuple[str, ...] = ()
     is_early: bool = False
     warm_ups: tuple[WarmUp, ...] = ()
+    begins_deploy: bool = False  # then `token` identifies the deploy
+    stays: bool = False  # any state is checked next, so one process should wait for it
 
 
 class LoadChecked(Record, frozen=True, tag="load_checked"):
@@ -69,6 +71,8 @@ class LoadResult(Record, frozen=True):
     is_whole: bool = False
     unloadable: str = ""  # describes the values that do not load
     reason: str = ""  # the `subcode` of the error
+    import_s: float = 0.0
+    memory_bytes: int = 0  # of the process after its imports
 
 
 class Outcome(Record, frozen=True):

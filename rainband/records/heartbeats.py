@@ -13,6 +13,7 @@ from rainband.records.measures import collect_measures, join_distinct, unite
 from rainband.records.placement import Assignment
 from rainband.records.questions import Question, WorkerAnswer
 from rainband.records.record import Record
+from rainband.records.spares import SpareOrder
 
 
 class ErrorRecord(Record, frozen=True):
@@ -330,6 +331,14 @@ class SlotProcess(Record, frozen=True):
     cut_off: ErrorRecord | None = None
 
 
+class SpareReport(Record, frozen=True):
+    """How many spares of a group are `ready`. The `notice` says why one is missing."""
+
+    ready: int = 0
+    is_loading: bool = False
+    notice: ErrorRecord | None = None
+
+
 class SupervisorHeartbeat(Record, frozen=True, tag="heartbeat"):
     """A supervisor and its workers. `known` maps topology ids to the (epoch, version) of the assignment applied.
 
@@ -358,6 +367,7 @@ class SupervisorHeartbeat(Record, frozen=True, tag="heartbeat"):
     is_cold_start: bool | None = None  # it adopted no workers, and every reply since has said `is_restarting`
     processes: tuple[SlotProcess, ...] = ()
     revision: str = ""  # of its pod: see host/pods.py
+    spares: dict[str, SpareReport] = {}  # by the token of their order, or by topology id if they are for crashes
 
 
 class HeartbeatReply(Record, frozen=True, tag="heartbeat_reply"):
@@ -390,6 +400,8 @@ class HeartbeatReply(Record, frozen=True, tag="heartbeat_reply"):
     is_restarting: bool = False  # some hosts have not been heard since this supervisor's cold start
     short_messages: tuple[str, ...] = ()  # the topologies whose parts may be sent as `PassPart`, at any pace
     loading: tuple[str, ...] = ()  # the topologies of which a worker is loading a component
+    staying_checks: tuple[str, ...] = ()  # the tokens of the load checks whose processes wait for state
+    spare_orders: tuple[SpareOrder, ...] = ()
 
 
 class HeartbeatWanted(Record, frozen=True, tag="progress"):

@@ -17,6 +17,7 @@ from rainband.records.lineage import Lineage
 from rainband.records.logs import FoundLogs, GetLogs, Logs
 from rainband.records.questions import Answers, GetAnswers
 from rainband.records.record import Record, Sender, Token
+from rainband.records.spares import AbandonDeploy, StartSpares
 from rainband.records.states import GetStates, PassStates, States
 from rainband.records.statistics import AllStatistics, ClusterSummary, Errors, Statistics, Topologies, TopologySummary
 
@@ -223,6 +224,7 @@ class Shutdowns(Record, frozen=True, tag="shutdowns"):
 
     stopping: int = 0
     cut_off: tuple[ErrorRecord, ...] = ()
+    slow_starts: tuple[ErrorRecord, ...] = ()  # notices about the imports and the spares of their successors
 
 
 class GetCluster(Record, frozen=True, tag="get_cluster"):
@@ -234,6 +236,7 @@ Request = Union[
     ListTopologies, GetStatistics, GetErrors, GetTopology, GetAnswers, GetHistory,
     GetCluster, TakeSavepoint, StateCopied, GetCheckpoints, GetLogs, FoundLogs, CheckLoad, GetVersions, CopyEarly,
     GetStates, PassStates, GetBackup, Restore, ScheduleReport, PassPart, GetLeftStaged, GetShutdowns, GetAllStatistics,
+    StartSpares, AbandonDeploy,
 ]
 Order = Submit | Kill | Activate | Deactivate | Rebalance | Drain | TakeSavepoint | GetAnswers | GetBackup
 """The requests that can change something or show users' data. Each says `by` whom it is, for the audit log."""

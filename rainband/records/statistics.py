@@ -486,6 +486,8 @@ class SupervisorSummary(Record, frozen=True):
     """The names of its workers' environment variables, except for secrets."""
     revision: str = ""
     """The Helm chart's digest of its pod, if the chart deployed it."""
+    spares: int = 0
+    """The number of spare workers that have loaded their code, and are waiting."""
 
 
 class ClusterSummary(Record, frozen=True, tag="cluster"):

@@ -31,6 +31,7 @@ from rainband.records.heartbeats import HeartbeatReply, HeartbeatWanted, Supervi
 from rainband.records.logs import LogQuery
 from rainband.records.placement import Assignment, Slot
 from rainband.records.questions import Question
+from rainband.records.spares import SpareOrder
 from rainband.records.states import AskStates
 from rainband.supervisor.assignment_changes import AssignmentChanges, changes_in, wanted_by_port
 from rainband.supervisor.disk import SupervisorMemory
@@ -209,6 +210,9 @@ class SupervisorCore:
         self.replaced_at = math.inf  # since when another supervisor has been using our id
         self.trouble = ""
         self.load_checks: tuple[CheckLoad, ...] = ()
+        self.staying_checks: tuple[str, ...] = ()
+        self.spare_orders: tuple[SpareOrder, ...] = ()
+        self.answered_at = now
         self.copying: tuple[str, ...] = ()  # see HeartbeatReply
         self.restoring: tuple[str, ...] = ()
         self.death_notices: list[DeathNotice] = []
@@ -267,6 +271,12 @@ class SupervisorCore:
 
     # Heartbeats to Nimbus
 
+    def expire_orders(self, now: float) -> None:
+        """Stop keeping processes for deploys and rebalances, which cannot continue without Nimbus."""
+        if now >= self.answered_at + self.times.lease_s:
+            self.staying_checks = ()
+            self.spare_orders = ()
+
     def heartbeat_due(self, now: float, news: bool) -> bool:
         """Whether to send a heartbeat. `news` is sent at once, unless Nimbus fails, to avoid constant requests."""
         return not self.waiting and (now >= self.heartbeat_at or (news and not self.trouble))
@@ -307,6 +317,9 @@ class SupervisorCore:
         if reply.load_checks != self.load_checks:
             self.load_checks = reply.load_checks
             actions.append(WantLoadChecks(reply.load_checks))
+        self.staying_checks = reply.staying_checks
+        self.spare_orders = reply.spare_orders
+        self.answered_at = now
         self.copying, self.restoring = reply.copying, reply.restoring
         self.is_cold_start &= reply.is_restarting
         first, self.heard = not self.heard, True

@@ -63,12 +63,14 @@ from rainband.supervisor.own_address import choose_host
 from rainband.supervisor.resources import offered
 from rainband.supervisor.slot import SlotPhase, SlotTimeouts
 from rainband.supervisor.slot_controller import SlotController, worker_reports
+from rainband.supervisor.spares import Spares
 from rainband.topology.secrets import check_directory
 
 logger = logging.getLogger("rainband.supervisor")
 
 BUSY_S = 0.1
 STOP_S = 5.0
+SETTLED_S = 2.0  # after the start of a worker, so that the imports of a spare do not compete with it
 STALLED_S = 60.0
 PACKAGES = ("cloudpickle", "msgspec")
 
@@ -132,6 +134,7 @@ class Supervisor:
         self.downloads = RpcClient(seeds, keys=keys)
         self.localizer = Localizer(disk.topologies, self.downloads.call, self._arrived, self.downloads.events)
         self.log_search = LogSearch(disk.logs, disk.memory.supervisor, self.host, self.downloads.call)
+        self.spares = Spares(config, disk, self.shares, self.host, self.downloads.call)
         self.load_checker = LoadChecker(
             disk.memory.supervisor, disk.topologies, self.shares.whole_host, self.limits.start_timeout_s,
             self.downloads.call, self.control.wake, self.keys_file,
@@ -140,6 +143,7 @@ class Supervisor:
     # What the slot controllers need from their supervisor
 
     def localize(self, topology_id: str) -> None:
+        self.spares.move_in(topology_id)
         self.localizer.want(topology_id)
 
     def assignment(self, topology_id: str) -> Assignment | None:
@@ -283,7 +287,9 @@ class Supervisor:
         for news in self.nimbus_link.take():
             match news:
                 case HeartbeatAnswered(reply=reply):
-                    self._do(self.core.answered(reply, now), now)
+                    actions = self.core.answered(reply, now)
+                    self._follow_orders()  # first, because the actions may start workers
+                    self._do(actions, now)
                 case HeartbeatUnanswered(reason=reason, replaced=replaced):
                     self._do(self.core.unanswered(reason, replaced, now), now)
                 case NimbusPush(progress=progress):
@@ -293,6 +299,8 @@ class Supervisor:
         self._send_death_notices(now)
         if self.core.look_due(now):
             self._look(now)
+        elif now >= self.spares.look_at:
+            self.spares.look(now)
         # Do this last, so that the heartbeat contains everything that has changed in this pass.
         self._report(now)
 
@@ -347,7 +355,7 @@ class Supervisor:
 
     def _next(self, now: float) -> float:
         """When the next pass is due if nothing happens earlier."""
-        soonest = self.core.next_at(now)
+        soonest = min(self.core.next_at(now), self.spares.look_at)
         collecting = any(controller.stacks is not None for controller in self.controllers.values())
         return min(soonest, now + BUSY_S) if collecting else soonest
 
@@ -370,10 +378,25 @@ class Supervisor:
             controller.check_worker(now)
         self.memory_left = memory_left() if self.disk.memory.assignments else None
         self.disk_space = disk_space(self.disk.state)
-        needed = self.core.needed(have_sent(self.disk.topologies))
+        self._look_at_spares(now)
+        needed = {*self.core.needed(have_sent(self.disk.topologies)), *self.spares.list_homes()}
         self.cleanup.clean(needed, now, self.wall(), self.core.copying)
         if self.network is not None:
             self.network.close_unused(self.core.addresses_elsewhere())
+
+    # Spares
+
+    def _follow_orders(self) -> None:
+        self.load_checker.keep(self.core.staying_checks)
+        self.spares.follow(self.core.spare_orders)
+
+    def _look_at_spares(self, now: float) -> None:
+        self.core.expire_orders(now)
+        self._follow_orders()
+        slots = [controller.slot for controller in self.controllers.values()]
+        starting = {s.wanted for s in slots if s.state is not SlotPhase.RUNNING or now < s.started_at + SETTLED_S}
+        self.spares.keep_standing(self.disk.memory.assignments.keys() - starting, now)
+        self.spares.look(now)
 
     # GPUs
 
@@ -435,7 +458,7 @@ class Supervisor:
 
     def _report(self, now: float) -> None:
         news = any(controller.changed for controller in self.controllers.values()) or bool(self.answers)
-        if self.core.heartbeat_due(now, news or bool(self.load_checker.results())):
+        if self.core.heartbeat_due(now, news or bool(self.load_checker.results()) or self.spares.has_news()):
             self.core.asked(now)
             self.nimbus_link.report(self._heartbeat())
 
@@ -457,6 +480,7 @@ class Supervisor:
             revision=read_revision(),
             answers=answers,
             load_results=self.load_checker.results(),
+            spares=self.spares.report(),
         )
 
     # Peers elsewhere
@@ -503,6 +527,7 @@ class Supervisor:
         goodbye = self._heartbeat(stopping=True) if self.stop_workers else None
         self.localizer.close()
         self.load_checker.close()
+        self.spares.close()
         self.nimbus_link.close(goodbye)
         self.downloads.close()
         for controller in self.controllers.values():

@@ -58,13 +58,17 @@ class HostShares:
     def environment(self, topology_id: str, port: int) -> dict[str, str]:
         """The variables of a worker that starts now."""
         variables, memory = dict(self.whole_host), self._disk.memory
-        plan, assignment = self._plan(topology_id), memory.assignments.get(topology_id)
-        if self._sets_threads and plan is not None and assignment is not None:
-            slot = Slot(memory.supervisor, port)
-            variables[THREADS] = str(threads_of(plan, assignment, slot, self._cores, self._shares_cores))
+        plan, assignment = self.plan(topology_id), memory.assignments.get(topology_id)
+        if plan is not None and assignment is not None:
+            variables[THREADS] = self.threads(plan, assignment, Slot(memory.supervisor, port))
         if port in self.allocation:
             variables[DEVICES] = ",".join(self.allocation[port])
         return variables
+
+    def threads(self, plan: Plan, assignment: Assignment, slot: Slot) -> str:
+        if not self._sets_threads:
+            return self.whole_host[THREADS]
+        return str(threads_of(plan, assignment, slot, self._cores, self._shares_cores))
 
     def update(self) -> None:
         """Adapt to the current assignments."""
@@ -74,7 +78,7 @@ class HostShares:
             return
         reserved = {}
         for port, topology_id in wanted_by_port(memory.assignments, memory.supervisor).items():
-            if (plan := self._plan(topology_id)) is not None:  # or else its code has not arrived yet
+            if (plan := self.plan(topology_id)) is not None:  # or else its code has not arrived yet
                 placements = memory.assignments[topology_id].on(Slot(memory.supervisor, port))
                 reserved[port] = plan.resources_of([one.executor for one in placements]).get(GPU, 0.0)
         if reserved != self._reserved:
@@ -83,7 +87,7 @@ class HostShares:
                 fix = f"Reserve fractions that add up to 1, and offer no more GPUs than {DEVICES} lists"
                 logger.warning("GPU %s is overcommitted: its workers reserve gpu=%g. %s", device, 1 + excess, fix)
 
-    def _plan(self, topology_id: str) -> Plan | None:
+    def plan(self, topology_id: str) -> Plan | None:
         if topology_id not in self._plans:
             with contextlib.suppress(RainbandError):  # the worker reports a damaged plan
                 if (plan := read_plan(self._disk.home(topology_id))) is not None:

@@ -2,16 +2,18 @@
 
 Each check has a thread. It prepares a home as for workers, and starts a process there as a worker would be started.
 The same process also loads state: to check it, or to warm up the slots of future workers.
+
+During a stateful deploy, one process stays after its check of the code, so that the checks of the state import nothing.
 """
 
 from __future__ import annotations
 
+import contextlib
 import logging
 import secrets
-import select
 import shutil
 import threading
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -23,9 +25,12 @@ from rainband.host.downloads import Call
 from rainband.records.deploys import CheckLoad, LoadResult
 from rainband.supervisor import environments, processes
 from rainband.supervisor.localizer import prepare_home
+from rainband.topology.plan import Plan
 
 MODULE = "rainband.worker.process.load_check"
-LOOK_S = 0.2
+LOOK_S = 0.01
+CLOSE_S = 1.0
+OUTPUT = "output.log"
 OUTPUT_SHOWN = 300
 
 logger = logging.getLogger("rainband.supervisor")
@@ -40,6 +45,20 @@ class RunningCheck:
 
 
 @dataclass
+class CheckProcess:
+    """A process with the code of `plan`. `token` is that of the check that started it."""
+
+    token: str
+    plan: Plan
+    home: Path
+    process: processes.WatchedProcess
+
+    def end(self) -> None:
+        self.process.end()
+        shutil.rmtree(self.home, ignore_errors=True)
+
+
+@dataclass
 class LoadChecker:
     """`wake` is called when there is a new result. The code, and each file of state, may take `timeout_s` to load."""
 
@@ -51,6 +70,15 @@ class LoadChecker:
     wake: Callable[[], None]
     keys_file: Path | None = None
     checks: dict[str, RunningCheck] = field(default_factory=dict)
+    staying: Collection[str] = ()  # the tokens of the checks whose processes should stay
+    waiting: dict[str, CheckProcess] = field(default_factory=dict)  # by token. The thread that pops one owns it
+
+    def keep(self, tokens: Collection[str]) -> None:
+        """Let the processes of these checks stay, and end the others that are waiting."""
+        self.staying = tokens
+        for token in self.waiting.copy().keys() - tokens:
+            if (loader := self.waiting.pop(token, None)) is not None:
+                loader.end()
 
     def want(self, requests: Sequence[CheckLoad]) -> None:
         """Make these checks, and forget all others."""
@@ -66,22 +94,28 @@ class LoadChecker:
         return {token: check.result for token, check in self.checks.items() if check.result is not None}
 
     def close(self) -> None:
+        self.keep(())
         for check in self.checks.values():
             check.cancelled.set()
-            check.ended.wait(5 * LOOK_S)
+            check.ended.wait(CLOSE_S)
 
     def _run(self, check: RunningCheck) -> None:
-        # With a dot, the cleanup leaves it alone, and the next supervisor removes it.
-        home = self.topologies / f".check-{secrets.token_hex(8)}"
+        request = check.request
+        loader = None
         try:
-            prepare_home(home, check.request.plan, self.call)
-            write_file(home / LOAD_CHECK, msgspec.msgpack.encode(check.request))
-            result = self._load(home, check)
+            plan = Plan.decode(request.plan)
+            loader = self._resume(request, plan) or self._start(request, plan)
+            result = self._await_result(loader, check)
         except RainbandError as error:
             result = LoadResult(error.message, error.fix)
         except OSError as error:
-            result = LoadResult(f"{error.strerror or error} ({error.filename or home})")
-        shutil.rmtree(home, ignore_errors=True)
+            result = LoadResult(f"{error.strerror or error} ({error.filename or self.topologies})")
+        if loader is not None:
+            is_last = request.savepoint is not None and not request.is_early
+            if loader.token in self.staying and not is_last and not result.problem:
+                self.waiting[loader.token] = loader
+            else:
+                loader.end()  # before the result lets workers start, which may need a port or GPU that it holds
         if result.problem and check.request.savepoint is None:
             problem = f"the new version failed to load on supervisor {self.supervisor}, so nothing was changed"
             result = LoadResult(f"{problem}: {result.problem}", result.fix, reason=result.reason)
@@ -91,26 +125,49 @@ class LoadChecker:
         check.ended.set()
         self.wake()
 
-    def _load(self, home: Path, check: RunningCheck) -> LoadResult:
-        savepoint, output = check.request.savepoint, home / "output.log"
-        limit_s = self.timeout_s * (1 + len(savepoint.blobs if savepoint is not None else ()))
-        command = processes.python_command(MODULE, str(home), str(self.keys_file or ""))
-        command, variables = environments.inside(home, command, self.environment)
-        process = processes.start_process(command, cwd=home, log=output, env=variables)
-        poller = select.poll()
-        poller.register(process.fileno(), select.POLLIN)
+    def _resume(self, request: CheckLoad, plan: Plan) -> CheckProcess | None:
+        """Pass a check of state to the process that waits for it. Any other check of its topology ends that process."""
+        if request.warm_ups:
+            return None
+        for token, loader in self.waiting.copy().items():
+            if loader.plan.name == plan.name and self.waiting.pop(token, None):
+                sample = processes.take_sample(loader.process.identity, 0)
+                if loader.plan == plan and request.savepoint is not None and sample and not sample.stopped:
+                    with contextlib.suppress(OSError):  # it has died
+                        (loader.home / LOAD_RESULT).unlink()
+                        (loader.home / LOAD_CHECK).write_bytes(msgspec.msgpack.encode(request))
+                        loader.process.give_order()
+                        return loader
+                loader.end()
+        return None
+
+    def _start(self, request: CheckLoad, plan: Plan) -> CheckProcess:
+        # With a dot, the cleanup leaves it alone, and the next supervisor removes it.
+        home = self.topologies / f".check-{secrets.token_hex(8)}"
         try:
-            for _ in range(round(limit_s / LOOK_S)):
-                if poller.poll(LOOK_S * 1000) or check.cancelled.is_set():
-                    break
-            else:
-                fix = "Move slow work into open or prepare, or raise supervisor.worker.start.timeout.secs"
-                return LoadResult(f"importing its code took more than {limit_s:g} s", fix)
-        finally:
-            process.kill()
-            ended = process.reap()
-            process.close()
-        if (home / LOAD_RESULT).exists():
-            return msgspec.msgpack.decode((home / LOAD_RESULT).read_bytes(), type=LoadResult)
-        said = output.read_bytes()[-OUTPUT_SHOWN:].decode(errors="replace").strip()
-        return LoadResult(f"the process that imported its code ended with {ended.cause}{f': {said}' * bool(said)}")
+            prepare_home(home, request.plan, self.call)
+            write_file(home / LOAD_CHECK, msgspec.msgpack.encode(request))
+            command = processes.python_command(MODULE, str(home), str(self.keys_file or ""))
+            command, variables = environments.inside(home, command, self.environment)
+            process = processes.start_waiting(command, cwd=home, log=home / OUTPUT, env=variables)
+        except (RainbandError, OSError):
+            shutil.rmtree(home, ignore_errors=True)
+            raise
+        return CheckProcess(request.token, plan, home, process)
+
+    def _await_result(self, loader: CheckProcess, check: RunningCheck) -> LoadResult:
+        savepoint = check.request.savepoint
+        limit_s = self.timeout_s * (1 + len(savepoint.blobs if savepoint is not None else ()))
+        result = loader.home / LOAD_RESULT
+        for _ in range(round(limit_s / LOOK_S)):
+            if check.cancelled.wait(LOOK_S):
+                return LoadResult("the check was cancelled")
+            has_ended = not loader.process.alive()
+            if result.exists():
+                return msgspec.msgpack.decode(result.read_bytes(), type=LoadResult)
+            if has_ended:
+                problem = f"the process that imported its code ended with {loader.process.reap().cause}"
+                output = (loader.home / OUTPUT).read_bytes()[-OUTPUT_SHOWN:].decode(errors="replace").strip()
+                return LoadResult(f"{problem}: {output}" if output else problem)
+        fix = "Move slow work into open or prepare, or raise supervisor.worker.start.timeout.secs"
+        return LoadResult(f"importing its code took more than {limit_s:g} s", fix)

@@ -35,15 +35,19 @@ class MemoryLimit:
                 return ""  # it may have reserved more
             executors = [placement.executor for placement in assignment.on(self._slot)]
             self._reserved = assignment, plan.resources_of(executors).get(MEMORY, 0.0)
-        limit_mb = max(self._least_mb, self._reserved[1])
-        processes = in_session(pid)
-        used_mb = sum(map(own_bytes, processes)) / MB
-        if used_mb > limit_mb and len(processes) > 1:
-            # Forked processes share pages, which were counted for each. The exact number takes longer to find.
-            used_mb = min(used_mb, sum(map(proportional_bytes, processes)) / MB)
-        if used_mb <= limit_mb:
-            return ""
-        return f"it used {used_mb:,.0f} MB of memory, more than its limit of {limit_mb:,.0f} MB"
+        return describe_excess(pid, max(self._least_mb, self._reserved[1]))
+
+
+def describe_excess(pid: int, limit_mb: float) -> str:
+    """Say how far a process and its children exceed the limit, or return ''."""
+    processes = in_session(pid)
+    used_mb = sum(map(own_bytes, processes)) / MB
+    if used_mb > limit_mb and len(processes) > 1:
+        # Forked processes share pages, which were counted for each. The exact number takes longer to find.
+        used_mb = min(used_mb, sum(map(proportional_bytes, processes)) / MB)
+    if used_mb <= limit_mb:
+        return ""
+    return f"it used {used_mb:,.0f} MB of memory, more than its limit of {limit_mb:,.0f} MB"
 
 
 def in_session(leader: int) -> list[int]:

@@ -11,6 +11,7 @@ table of interned strings would grow without limit.
 from __future__ import annotations
 
 import contextlib
+import fcntl
 import functools
 import os
 import select
@@ -27,6 +28,7 @@ from pathlib import Path
 import msgspec
 import psutil
 
+from rainband.host.directories import SpareFiles
 from rainband.records.placement import Slot
 from rainband.supervisor.worker_liveness import ProcessSample
 from rainband.topology.secrets import ENV_PREFIX as SECRET_PREFIX
@@ -132,6 +134,25 @@ def take_sample(identity: ProcessIdentity, passes: int) -> ProcessSample | None:
         return None
 
 
+class OrderPipe:
+    """The standard input of a child that waits for orders. It closes when this process ends, and the child ends too."""
+
+    def __init__(self) -> None:
+        self.reader, self.writer = os.pipe()
+
+    def tie(self, pid: int) -> None:
+        """Have Linux kill the process group `pid` at the pipe's next event, even if it is stuck. 0 undoes that."""
+        if sys.platform == "linux":
+            with contextlib.suppress(OSError):
+                fcntl.fcntl(self.reader, fcntl.F_SETSIG, signal.SIGKILL)
+                fcntl.fcntl(self.reader, fcntl.F_SETOWN, -pid)
+                fcntl.fcntl(self.reader, fcntl.F_SETFL, os.O_ASYNC if pid else 0)
+
+    def close(self) -> None:
+        os.close(self.reader)
+        os.close(self.writer)
+
+
 class WatchedProcess:
     """A process to watch. `fileno()` becomes readable when it has ended, and `reap()` then returns how.
 
@@ -142,6 +163,7 @@ class WatchedProcess:
         self.identity = identity
         self._child = child
         self._signalled = 0
+        self.orders: OrderPipe | None = None
         self._watch = _watch(identity)
 
     @property
@@ -179,8 +201,27 @@ class WatchedProcess:
             )
         return _describe(self._child.wait(timeout_s), self._signalled)
 
+    def give_order(self, *, sets_free: bool = False) -> None:
+        """Wake a child that takes orders. Once it is set free, it outlives this process. Raises OSError."""
+        if self.orders is None or not self.alive():
+            raise ProcessLookupError(self.pid)
+        self.orders.tie(0)
+        os.write(self.orders.writer, b"!")
+        if not sets_free:
+            self.orders.tie(self.pid)
+
+    def end(self) -> None:
+        """Kill the process, wait for it, and stop watching."""
+        self.kill()
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            self.reap()
+        self.close()
+
     def close(self) -> None:
-        """Stop watching. The process keeps running."""
+        """Stop watching. The process keeps running, unless it waits for orders."""
+        if self.orders is not None:
+            self.orders.close()
+            self.orders = None
         if self._watch >= 0:
             os.close(self._watch)
             self._watch = -1
@@ -239,7 +280,9 @@ def _kill_session(leader: ProcessIdentity) -> None:
                 os.kill(pid, signal.SIGKILL)
 
 
-def start_process(argv: Sequence[str], *, cwd: Path, log: Path | None, env: Mapping[str, str]) -> WatchedProcess:
+def start_process(
+    argv: Sequence[str], *, cwd: Path, log: Path | None, env: Mapping[str, str], stdin: int = subprocess.DEVNULL
+) -> WatchedProcess:
     """Start a process in its own session, and append its output to `log`, or to our own output. Raises OSError."""
     with contextlib.ExitStack() as stack:
         output = None
@@ -248,7 +291,7 @@ def start_process(argv: Sequence[str], *, cwd: Path, log: Path | None, env: Mapp
             output = os.open(log, os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o600)
             stack.callback(os.close, output)
         child = subprocess.Popen(
-            list(argv), cwd=cwd, env=dict(env), stdin=subprocess.DEVNULL, stdout=output, stderr=output,
+            list(argv), cwd=cwd, env=dict(env), stdin=stdin, stdout=output, stderr=output,
             start_new_session=True, close_fds=True,
         )  # fmt: skip
     identity = identify(child.pid)
@@ -258,6 +301,19 @@ def start_process(argv: Sequence[str], *, cwd: Path, log: Path | None, env: Mapp
         child.kill()
         child.wait()
         raise
+
+
+def start_waiting(argv: Sequence[str], *, cwd: Path, log: Path, env: Mapping[str, str]) -> WatchedProcess:
+    """Start a process that takes orders, and ends with this one. Raises OSError."""
+    orders = OrderPipe()
+    try:
+        process = start_process(argv, cwd=cwd, log=log, env=env, stdin=orders.reader)
+    except OSError:
+        orders.close()
+        raise
+    process.orders = orders
+    orders.tie(process.pid)
+    return process
 
 
 def adopt_process(identity: ProcessIdentity) -> WatchedProcess | None:
@@ -370,6 +426,9 @@ def worker_of(pid: int) -> FoundWorker | None:
 
 
 def _as_worker(pid: int, line: list[str]) -> FoundWorker | None:
+    if WORKER_MODULE in line and "--spare" in line[:-1]:
+        with contextlib.suppress(OSError, ValueError, msgspec.DecodeError):  # it is not a worker yet
+            line = msgspec.json.decode(SpareFiles(Path(line[line.index("--spare") + 1])).command.read_bytes())
     if WORKER_MODULE not in line or "--home" not in line[:-1] or "--port" not in line[:-1]:
         return None
     with contextlib.suppress(OSError):

@@ -49,6 +49,7 @@ from rainband.supervisor.memory_limit import MemoryLimit
 from rainband.supervisor.oom_kills import KILLED_FOR_MEMORY, OomKills
 from rainband.supervisor.processes import ProcessExit, WatchedProcess
 from rainband.supervisor.slot import SlotPhase, SlotState, SlotTimeouts
+from rainband.supervisor.spares import Spares
 from rainband.supervisor.worker_liveness import WorkerLiveness
 
 logger = logging.getLogger("rainband.supervisor")
@@ -81,6 +82,7 @@ class SupervisorServices(Protocol):
     lease_s: float
     beat_s: float
     shares: HostShares
+    spares: Spares
     keys_file: Path | None
     secrets: Path | None
     log_format: str
@@ -298,14 +300,16 @@ class SlotController:
         )  # fmt: skip
         try:
             command, variables = environments.inside(home, command, supervisor.shares.environment(topology, self.port))
-            self.process = processes.start_process(command, cwd=home, log=log, env=variables)
+            spare = supervisor.spares.take(topology, self.port, command)
+            self.process = spare or processes.start_process(command, cwd=home, log=log, env=variables)
         except OSError as error:
             return slot.WorkerStartFailed(f"{error.strerror or error} ({error.filename or command[0]})")
         # Read the kernel's counter now, to see later whether it has changed.
         self.oom_kills = OomKills(self.process.pid)
         devices = supervisor.shares.allocation.get(self.port, ())
         self._remember(WorkerRecord(topology, self.process.identity, restarts=self.slot.restarts, devices=devices))
-        logger.info("slot %d: started worker %d of %s", self.port, self.process.pid, topology)
+        source = " from a spare" if spare else ""
+        logger.info("slot %d: started worker %d of %s%s", self.port, self.process.pid, topology, source)
         return slot.WorkerStarted(self.process.pid)
 
     def restart(self, reason: str, now: float) -> None:

@@ -11,6 +11,7 @@ When a topology is replaced, the new one is stored in the row of the old one. So
 in a single write, and no crash in between can lose the positions of the spouts (`handover`). The earlier `versions`
 pass on in the same row. Before that, supervisors load the new code, and then the savepoint, in a process that needs no
 slot (`load_checks`). `client/deploys.py` has the steps. `error_memory` stores which errors each version has had.
+`preparations` keeps that process, and any spare workers, for as long as the deploy or rebalance lasts.
 
 Task ids are part of frames, files and the names of batches. So a rebalance that changes the tasks is a handover to a
 successor too (`rescaling`), which Nimbus drives alone.

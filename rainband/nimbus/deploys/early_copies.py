@@ -22,6 +22,7 @@ from rainband.nimbus.checkpointing.savepoints import SavepointUpload
 from rainband.nimbus.deploys import versions
 from rainband.nimbus.deploys.lifecycle import Phase
 from rainband.nimbus.deploys.load_checks import LoadChecks
+from rainband.nimbus.deploys.preparations import Preparations
 from rainband.nimbus.entries import TopologyEntry
 from rainband.nimbus.topologies import KnownTopologies
 from rainband.records.checkpoints import Checkpoint
@@ -54,10 +55,11 @@ class EarlyCopy:
 class EarlyCopies:
     """The copies that are being made, by topology id. Their uploads are those in `Savepoints.early`."""
 
-    def __init__(self, topologies: KnownTopologies, load_checks: LoadChecks) -> None:
+    def __init__(self, topologies: KnownTopologies, load_checks: LoadChecks, preparations: Preparations) -> None:
         self._topologies = topologies
         self._uploads = topologies.savepoints.early
         self._load_checks = load_checks
+        self._preparations = preparations
         self._copies: dict[str, EarlyCopy] = {}
         self._tokens = 0
 
@@ -153,7 +155,8 @@ class EarlyCopies:
             warm_ups = tuple([WarmUp(port, tuple(own), port in running) for port, own in sorted(tasks[host].items())])
             yield host, CheckLoad(self._next_token(), plan, savepoint, warm_ups=warm_ups)
         if hosts and is_current and entry.phase is Phase.RUNNING:
-            yield hosts[0], CheckLoad(self._next_token(), plan, savepoint, checked, is_early=True)
+            host = min(self._preparations.find_check_host(entry.name) or hosts)
+            yield host, CheckLoad(self._next_token(), plan, savepoint, checked, is_early=True)
 
     def _next_token(self) -> str:
         self._tokens += 1

@@ -26,7 +26,7 @@ class Phase(StrEnum):
 
     RUNNING = "running"  # ACTIVE or INACTIVE
     SAVING = "saving"  # a client takes a savepoint
-    COPYING = "copying"  # much state is copied for a rebalance, while rows still flow
+    COPYING = "copying"  # spares start or much state is copied for a rebalance, while rows still flow
     REBALANCING = "rebalancing"  # tuples finish or state is copied, before the same tasks are placed again
     MOVING = "moving"  # workers learn the new placements, so that none refuses tuples from an unknown place
     RESCALING = "rescaling"  # it prepares to hand over to a successor with other numbers of tasks

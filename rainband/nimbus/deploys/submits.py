@@ -17,6 +17,7 @@ from rainband.nimbus.deploys.early_copies import EarlyCopies
 from rainband.nimbus.deploys.handover import check_can_follow
 from rainband.nimbus.deploys.lifecycle import Phase, TopologyEvent
 from rainband.nimbus.deploys.load_checks import LoadChecks
+from rainband.nimbus.deploys.preparations import Preparations
 from rainband.nimbus.deploys.transitions import Transitions
 from rainband.nimbus.entries import COUNTER, Successor, TopologyEntry, TopologyRow, unreadable
 from rainband.nimbus.reporting import views
@@ -25,6 +26,7 @@ from rainband.records.checkpoints import Checkpoint
 from rainband.records.deploys import CheckLoad, CopiedEarly, CopyEarly, GetVersions, LoadChecked
 from rainband.records.placement import TopologyStatus
 from rainband.records.requests import Done, Response, Restore, Submit
+from rainband.records.spares import AbandonDeploy, StartSpares
 from rainband.topology.plan import Plan
 
 TOPOLOGIES_MAX = 10_000
@@ -40,6 +42,7 @@ class Submits:
         bundles: BundleStore,
         copies: EarlyCopies,
         load_checks: LoadChecks,
+        preparations: Preparations,
         used_savepoints: lineage.UsedSavepoints,
         versions_kept: int,
     ) -> None:
@@ -50,6 +53,7 @@ class Submits:
         self._bundles = bundles
         self._copies = copies
         self._load_checks = load_checks
+        self._preparations = preparations
         self._used_savepoints = used_savepoints
         self._versions_kept = versions_kept
 
@@ -58,6 +62,8 @@ class Submits:
             Submit: self._submit,
             Restore: self._submit,
             CheckLoad: self._check_load,
+            StartSpares: self._start_spares,
+            AbandonDeploy: self._abandon,
             CopyEarly: self._copy_early,
             GetVersions: lambda request, now, wall: versions.versions_of(self._topologies.find(request.name).entry),
         }
@@ -131,7 +137,24 @@ class Submits:
         row = TopologyRow(plan.name, "", 0, TopologyStatus.ACTIVE, TopologyStatus.ACTIVE, wall)
         self._capacity.check_new(TopologyEntry(row, plan))
         slots = self._topologies.schedule(TopologyEntry(row, plan), rebalance=False).slots.values()
-        return self._load_checks.ask(request, self._registry.able_to_load() & {slot.supervisor for slot in slots}, now)
+        hosts = self._registry.able_to_load() & {slot.supervisor for slot in slots}
+        if request.begins_deploy:
+            self._preparations.begin_deploy(request, plan, hosts, now)
+        elif request.savepoint is not None:
+            hosts = self._preparations.find_check_host(plan.name) or hosts
+        return self._load_checks.ask(request, hosts, now)
+
+    def _start_spares(self, request: StartSpares, now: float, wall: float) -> Response:
+        plan = admission.admit_topology(Plan.decode(request.plan).name, request.plan, {})
+        if self._registry.awaits():
+            return LoadChecked(False)
+        row = TopologyRow(plan.name, "", 0, TopologyStatus.ACTIVE, TopologyStatus.ACTIVE, wall)
+        return LoadChecked(self._preparations.is_deploy_ready(request.token, TopologyEntry(row, plan), now))
+
+    def _abandon(self, request: AbandonDeploy, now: float, wall: float) -> Response:
+        self._load_checks.cancel(request.token)
+        self._preparations.abandon(request.token)
+        return Done()
 
     def _copy_early(self, request: CopyEarly, now: float, wall: float) -> Response:
         """What the plans alone refuse is refused here, before anything is copied or paused."""
@@ -144,6 +167,7 @@ class Submits:
         if not request.plan:
             return self._copies.ask(entry, None, request, now)
         plan = admission.admit_topology(request.name, request.plan, {})
+        self._preparations.renew(entry.name, now)
         if not request.state_of:
             saved = Checkpoint(0, 0, last.parts, 0.0, entry.plan.encode(), request.dropped, request.renamed)
             StateMapping(saved, plan).check_start()

@@ -1,7 +1,7 @@
 """Begins the waits of topologies, decides when each is over, and performs the action of the table then. Pure.
 
     SAVING        until the client is done                     then the spouts continue
-    COPYING       until the early copy is done                 then the spouts pause for the rebalance
+    COPYING       until spares and early copy are ready        then the spouts pause for the rebalance
     REBALANCING   until nothing is pending or state is saved   then the tasks are placed again
     MOVING        until all workers know the placements        then the spouts continue
     RESCALING     like REBALANCING                             then the next step of `rescaling.py` follows
@@ -28,6 +28,7 @@ from rainband.nimbus.deploys.early_copies import EarlyCopies
 from rainband.nimbus.deploys.error_memory import describe_deploy
 from rainband.nimbus.deploys.handover import handed_on
 from rainband.nimbus.deploys.lifecycle import Phase, TopologyAction, TopologyEvent
+from rainband.nimbus.deploys.preparations import Preparations, wants_spares
 from rainband.nimbus.entries import TopologyEntry
 from rainband.nimbus.placement import assignments
 from rainband.nimbus.reporting.tallies import inherited
@@ -47,8 +48,11 @@ KILLS_KEPT = 100  # their clients ask within a second
 class Transitions:
     """Waits that an earlier leader has started continue here. `launch_s` is the longest time in MOVING."""
 
-    def __init__(self, topologies: KnownTopologies, copies: EarlyCopies, launch_s: float, now: float) -> None:
+    def __init__(
+        self, topologies: KnownTopologies, copies: EarlyCopies, preparations: Preparations, launch_s: float, now: float
+    ) -> None:
         self._copies = copies
+        self._preparations = preparations
         self._topologies = topologies
         self._savepoints = topologies.savepoints
         self._launch_s = launch_s
@@ -63,10 +67,12 @@ class Transitions:
         known = self._topologies.by_id[entry.topology_id]
         status, action = known.entry.step(event)
         assert action is TopologyAction.START_WAIT
-        if event is TopologyEvent.REBALANCE and self._copies.is_worth(entry):
+        starts_spares = wants_spares(entry.plan) and entry.assignment is not None
+        if event is TopologyEvent.REBALANCE and (starts_spares or self._copies.is_worth(entry)):
             status, _ = known.entry.step(TopologyEvent.COPY)
             self._write(known, entry.with_row(status=status, remaining_s=PLACE_AGAIN_S, pause_s=wait_s), *also)
             self._copies.forget(entry.topology_id)
+            self._preparations.oust(entry.name)
             known.due = now
         else:
             self._pause(known, entry.with_row(status=status), wait_s, now, *also)
@@ -179,7 +185,9 @@ class Transitions:
         else:
             new = entry if reshape is None else replace(entry, plan=admission.apply_reshape(entry.plan, reshape))
         request = CopyEarly(entry.name, "rebalance")
-        return not self._topologies.registry.awaits() and self._copies.ask(entry, new, request, now).done
+        if self._topologies.registry.awaits() or not self._preparations.is_rebalance_ready(entry, new, now):
+            return False
+        return self._copies.ask(entry, new, request, now).done
 
     def _write(self, known: KnownTopology, new: TopologyEntry, *also: Change) -> None:
         """Store `new` with an assignment that tells the workers its status."""

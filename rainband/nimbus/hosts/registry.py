@@ -334,6 +334,7 @@ class SupervisorRegistry:
                     disk=beat.disk,
                     worker_env=beat.worker_env,
                     revision=beat.revision,
+                    spares=sum([group.ready for group in beat.spares.values()]) if self.liveness.alive(name) else 0,
                 )
                 for name, beat in sorted(self._newest.items())
             ]

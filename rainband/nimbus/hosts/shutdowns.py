@@ -6,9 +6,10 @@ Their topology has usually been replaced or removed by then, so they are matched
 from __future__ import annotations
 
 from rainband.nimbus.topologies import KnownTopologies
-from rainband.records.heartbeats import SlotProcess, SupervisorHeartbeat
+from rainband.records.heartbeats import ErrorRecord, SlotProcess, SupervisorHeartbeat
 from rainband.records.placement import Slot
 from rainband.records.requests import GetShutdowns, Shutdowns
+from rainband.records.spares import NO_SPARE
 
 SILENT_S = 5.0  # no command waits for a supervisor that has been silent for longer
 
@@ -39,7 +40,14 @@ class WorkerShutdowns:
                     cut_off.append(process.cut_off)
                 elif Slot(supervisor, process.port) not in assigned and now < heard_at + SILENT_S:
                     stopping += 1
-        return Shutdowns(stopping, tuple(cut_off))
+        return Shutdowns(stopping, tuple(cut_off), self._list_slow_starts(request.name))
+
+    def _list_slow_starts(self, name: str) -> tuple[ErrorRecord, ...]:
+        if self._topologies.capacity.named(name) is None:
+            return ()
+        known = self._topologies.find(name)
+        notices = [error for error in known.reports.error_log.newest() if error.code == NO_SPARE]
+        return tuple(filter(None, [*notices, known.slow_import]))
 
 
 def _name_of(process: SlotProcess) -> str:

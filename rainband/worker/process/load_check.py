@@ -3,18 +3,18 @@
     python -m rainband.worker.process.load_check HOME [KEYS]
 
 It calls no `open` or `prepare`, because the running version still owns the sources and sinks. The same process warms
-up the slots of future workers: see `warm_up.py`.
+up the slots of future workers: see `warm_up.py`. After each result, it waits for another request or for its end.
 """
 
 from __future__ import annotations
 
 import os
 import sys
-import threading
 from pathlib import Path
 
 import msgspec
 
+from rainband.clock import SystemClock
 from rainband.errors import RainbandError
 from rainband.host.directories import LOAD_CHECK, LOAD_RESULT, write_file
 from rainband.packaging.bundle import load_component
@@ -23,19 +23,18 @@ from rainband.records.deploys import CheckLoad, LoadResult
 from rainband.topology.plan import Plan
 from rainband.worker.checkpointing.savepoints import check_savepoint
 from rainband.worker.process.code import enter_code, new_instance
+from rainband.worker.process.orders import listen_for_orders
 from rainband.worker.process.savepoint_files import NimbusConnection, SavepointFiles
 from rainband.worker.process.warm_up import warm_up
+from rainband.worker.scheduling.garbage import rss_bytes
 
-LOOK_S = 0.1
 NICENESS = 5  # the workers that still run come first
 
 
-def load_everything(home: Path, nimbus: NimbusConnection) -> LoadResult:
-    """Load each component and custom grouping, then the savepoint if there is one."""
-    request = msgspec.msgpack.decode((home / LOAD_CHECK).read_bytes(), type=CheckLoad)
-    plan = Plan.decode(request.plan)
-    if request.is_early or request.warm_ups:
-        os.nice(NICENESS)
+def load_code(home: Path, plan: Plan) -> LoadResult:
+    """Load each component and custom grouping."""
+    clock = SystemClock()
+    began = clock.now()
     enter_code(home)
     try:
         import_set_up_modules(plan)
@@ -49,8 +48,13 @@ def load_everything(home: Path, nimbus: NimbusConnection) -> LoadResult:
                 load_component(home, digest)
         except RainbandError as error:
             return LoadResult(f"'{name}': {error.message}", error.fix)
-    if (savepoint := request.savepoint) is None:
-        return LoadResult()
+    return LoadResult(import_s=clock.now() - began, memory_bytes=rss_bytes())
+
+
+def load_state(home: Path, plan: Plan, request: CheckLoad, nimbus: NimbusConnection) -> LoadResult:
+    """Check the request's savepoint, or warm up slots with it."""
+    savepoint = request.savepoint
+    assert savepoint is not None
     try:
         for future in request.warm_ups:
             warm_up(home.parent, savepoint, plan, future, nimbus.call)
@@ -65,17 +69,24 @@ def load_everything(home: Path, nimbus: NimbusConnection) -> LoadResult:
     return LoadResult(is_whole=not unloadable, unloadable=unloadable)
 
 
-def end_with(parent: int) -> None:
-    """Nobody could cancel a warm-up whose supervisor was killed, and its database must not move while it writes."""
-    while os.getppid() == parent:
-        threading.Event().wait(LOOK_S)
-    os._exit(1)
-
-
 def main(home: Path, keys: Path | None = None) -> None:
-    threading.Thread(target=end_with, args=(os.getppid(),), daemon=True).start()
-    write_file(home / LOAD_RESULT, msgspec.msgpack.encode(load_everything(home, NimbusConnection(home.parent, keys))))
-    os._exit(0)  # user code may have started threads
+    """Answer requests until the supervisor ends this process."""
+    # Nobody could cancel a warm-up whose supervisor was killed, and its database must not move while it writes.
+    orders = listen_for_orders(once=False)
+    nimbus = NimbusConnection(home.parent, keys)
+    loaded = None
+    is_nice = False
+    while True:
+        request = msgspec.msgpack.decode((home / LOAD_CHECK).read_bytes(), type=CheckLoad)
+        plan = Plan.decode(request.plan)
+        if (request.is_early or request.warm_ups) and not is_nice:
+            os.nice(NICENESS)
+            is_nice = True
+        result = loaded = loaded or load_code(home, plan)
+        if request.savepoint is not None and not loaded.problem:
+            result = load_state(home, plan, request, nimbus)
+        write_file(home / LOAD_RESULT, msgspec.msgpack.encode(result))
+        orders.acquire()
 
 
 if __name__ == "__main__":

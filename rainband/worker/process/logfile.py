@@ -49,14 +49,14 @@ class LogFile(io.RawIOBase):
 
     def write(self, data: Any) -> int:
         given = bytes(data)
-        self._append(without_passwords(given.decode("latin-1")).encode("latin-1"))
+        self.append(without_passwords(given.decode("latin-1")).encode("latin-1"))
         return len(given)
 
     def put(self, line: str) -> None:
         """Write a line whose passwords are hidden already."""
-        self._append(line.encode() + b"\n")
+        self.append(line.encode() + b"\n")
 
-    def _append(self, data: bytes) -> None:
+    def append(self, data: bytes) -> None:
         view = memoryview(data)
         size = len(view)
         try:

@@ -25,6 +25,7 @@ import signal
 import sys
 import threading
 import traceback
+from pathlib import Path
 from types import FrameType
 from typing import NoReturn
 
@@ -83,6 +84,7 @@ from rainband.worker.process.positions import TolerantPositions
 from rainband.worker.process.profiler import Profiler
 from rainband.worker.process.reuse import NO_REUSE_NOTICE, ProcessReuse
 from rainband.worker.process.savepoint_files import NimbusConnection, SavepointFiles
+from rainband.worker.process.spare import Spare
 from rainband.worker.process.supervisor_link import SupervisorLink
 from rainband.worker.process.thread_guard import ThreadGuard
 from rainband.worker.process.warm_up import take_over
@@ -110,7 +112,7 @@ SYSTEM = "__system"
 class WorkerProcess:
     """Everything in a worker process except the Worker itself. `run` returns the exit code."""
 
-    def __init__(self, arguments: WorkerArguments, log: LogFile) -> None:
+    def __init__(self, arguments: WorkerArguments, log: LogFile, spare: Spare | None = None) -> None:
         self.home = arguments.home
         self.slot = arguments.slot
         self.port = arguments.slot.port
@@ -126,7 +128,10 @@ class WorkerProcess:
         self.log = log
         self.origin = Origin(topology_in(self.home.name))
         self.importing: str | None = None
-        self.own_log = OwnLog(log, arguments.log_format == "json", self._line_origin)
+        self.spare = spare
+        if spare is not None:
+            spare.line_origin = self._line_origin
+        self.own_log = spare.own_log if spare else OwnLog(log, arguments.log_format == "json", self._line_origin)
         self.log_levels = LogLevels()
         self.profiler = Profiler(self.clock)
         self.incarnation = _random_id()
@@ -164,10 +169,11 @@ class WorkerProcess:
         handle_signals((signal.SIGTERM, signal.SIGINT), self._on_signal)
         try:
             self.progress = LoopProgress(self.home, self.port, write=True)
-            # This changes the directory, so relative paths have another meaning from here on.
-            enter_code(self.home)
-            import_set_up_modules(plan)
-            self.guard = ThreadGuard()
+            if self.spare is None:
+                # This changes the directory, so relative paths have another meaning from here on.
+                enter_code(self.home)
+                import_set_up_modules(plan)
+            self.guard = self.spare.guard if self.spare else ThreadGuard()
             self.plan = plan
             if plan.has_state:
                 assignment = self._await_generation(assignment)
@@ -584,10 +590,11 @@ def main(words: list[str]) -> NoReturn:
     # Once glibc has freed a block of this size, it reuses smaller ones. Otherwise each large value costs page faults.
     bytes(REUSED_BYTES)
     try:
-        arguments = WorkerArguments.parse(words)
-        log = capture_output(arguments.log)
+        spare = Spare(Path(words[1]), words[2], words[3:]) if words[:1] == ["--spare"] else None
+        arguments = spare.wait() if spare else WorkerArguments.parse(words)
+        log = spare.log if spare else capture_output(arguments.log)
         faulthandler.register(signal.SIGUSR1, stacks_file(arguments), all_threads=True)
-        code = WorkerProcess(arguments, log).run()
+        code = WorkerProcess(arguments, log, spare).run()
     except RainbandError as error:
         sys.stderr.write(f"error: {error}\n")
         code = error.exit_code
