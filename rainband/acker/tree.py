@@ -73,3 +73,17 @@ def anchor_of_all(trees: list[Tree]) -> Tree | None:
         return trees[0]
     # The group releases exactly the trees that it has held, so it must not see what the caller appends later.
     return TreeGroup(trees.copy())
+
+
+def roots_behind(anchor: object) -> tuple[int, ...]:
+    """Return the roots of a tuple's anchor. A tuple that is saved, but holds no tree, has these in its place."""
+    if isinstance(anchor, TreeGroup):
+        return tuple([int(leaf.root) for leaf in anchor.leaves()])
+    if isinstance(anchor, Tree):
+        return (int(anchor.root),)
+    return anchor if isinstance(anchor, tuple) else ()
+
+
+def stand_in_for(roots: tuple[int, ...]) -> Tree:
+    """Return an anchor that passes these roots on to what is emitted, without a read time."""
+    return TreeGroup([Tree(root, started=float("inf")) for root in roots])

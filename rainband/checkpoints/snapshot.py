@@ -37,6 +37,7 @@ class Snapshot:
         self.changes: list[SavedRows] = []  # of parts that are neither tables nor complete in each file
         self.inputs: dict[int, list[Any]] = {}  # the tuples that were in flight, by receiving task
         self.input_count = 0
+        self.on_saved: Callable[[int, list[Tuple], bool], None] | None = None  # see `RootReports.add_saved`
         self.positions: dict[int, bool] = {}  # see CheckpointPart.positions
         self.tables: list[tuple[int, str, Rows]] = []
         self.awaited_barriers: set[str] = set()  # the workers from which more tuples in flight may arrive
@@ -52,6 +53,8 @@ class Snapshot:
         if tups:
             self.inputs.setdefault(task, []).extend(inputs_of(tups))
             self.input_count += len(tups)
+            if self.on_saved is not None:
+                self.on_saved(task, tups, False)
 
     def save_table(self, task: int, name: str, rows: Rows) -> None:
         """Save `rows` as they are now. They are copied later, so that tuples do not have to wait for it."""

@@ -113,6 +113,8 @@ def _options() -> Iterator[Option]:
     delivery = "exactly-once: sinks write when a checkpoint is complete; at-least-once: as rows arrive"
     deliveries = ("exactly-once", "at-least-once")
     yield Option("topology.sink.delivery", "str", "exactly-once", delivery, COMPONENT, choices=deliveries)
+    acks = "with state or a sink, when a spout gets ack(); saved: a checkpoint has the row; processed: bolts are done"
+    yield Option("topology.spout.ack", "str", "saved", acks, COMPONENT, choices=("saved", "processed"))
     yield _seconds("topology.event.hold.secs", None, "how long one tuple may hold back the watermark")
     strict = "true: topology.event.hold.secs also applies while rows wait behind that tuple, which may then be late"
     yield Option("topology.event.hold.strict", "bool", False, strict)

@@ -297,9 +297,16 @@ class ConcurrentProcessor(Processor):
             Processor.add_letter(self, letter)
             return
         letter.time = call.tups[0].time if call.tups else None
-        tree = call.tups[0]._anchor if call.tups else None
-        assert tree is None or isinstance(tree, Tree)
-        call.notes.append(lambda: self.send_letter(letter, tree))
+        call.notes.append(partial(self.send_letter_of_call, letter, call.tups))
+
+    def send_letter_of_call(self, letter: Letter, tups: list[Tuple]) -> None:
+        """Anchor the letter to all tuples of its call, because any of them may be the cause."""
+        anchor = anchor_of_all([tree for tup in tups if isinstance(tree := tup._anchor, Tree)])
+        if anchor is not None:
+            anchor.count += 1
+        self.send_letter(letter, anchor)
+        if anchor is not None:
+            self.task.run_queue.release(anchor)
 
     def send_letter(self, letter: Letter, tree: Tree | None) -> None:
         emitter = self.emitter
@@ -310,6 +317,8 @@ class ConcurrentProcessor(Processor):
         self.retries.post(letter)
         emitter.active, emitter.anchor = False, None
         emitter.setup.letters.add(letter)
+        if letter.late_by_s is None:
+            self.task.run_queue.note_dead_letter(tree)
 
     def manual_call_returned(self, call: OffLoopCall, emitter: ManualEmitter, tups: list[Tuple]) -> None:
         for op in call.ops:

@@ -19,6 +19,7 @@ from typing import Any, Final, NamedTuple
 
 from mypy_extensions import i64
 
+from rainband.acker.tree import roots_behind, stand_in_for
 from rainband.checkpoints.files import SINK, encode_record
 from rainband.checkpoints.snapshot import Restoring, Snapshot
 from rainband.error_kinds import SERVICE, outage_kind_of
@@ -57,6 +58,7 @@ class SinkSetup(NamedTuple):
     early: EarlyWrites | None  # if it delivers at least once
     runner: CallRunner | None  # if it writes off the loop
     calls_in_flight: CallsInFlight
+    keeps_roots: bool = False  # as the anchors of gathered tuples, because a spout's acks wait for their write
 
 
 class SinkProcessor(Processor):
@@ -73,6 +75,7 @@ class SinkProcessor(Processor):
         self.gathered = Gathering(setup.replacing_key)
         self.merge_policy = MergePolicy(bool(sink.has_atomic_commits()), sink._merged_rows_max())
         self.writer = setup.writer
+        self.keeps_roots = setup.keeps_roots
         self.early = setup.early
         self.runner = setup.runner
         self.calls_in_flight = setup.calls_in_flight
@@ -199,6 +202,8 @@ class SinkProcessor(Processor):
                 batch.encode(self.task.task, inputs_of(batch.tups if batch.is_saved else batch.all_tuples()))
             batch.is_saved = True
             snapshot.records.append(batch.record)
+            if snapshot.on_saved is not None:
+                snapshot.on_saved(self.task.task, batch.tups, True)
 
     def save_gathered(self, snapshot: Snapshot, is_early: bool) -> None:
         """Make a batch of the gathered tuples, and of the waiting batches before them that may still grow."""
@@ -421,6 +426,9 @@ class SinkProcessor(Processor):
         for tup in named:
             if id(tup) in refused:
                 reason = describe_error(FailTuple(str(error.reasons[tup])) if tup in error.reasons else error)
+                if self.keeps_roots and (roots := roots_behind(tup._anchor)):
+                    anchor = tup._anchor = stand_in_for(roots)
+                    anchor.count = 1
                 self.retries.give_up(tup, reason, 0, self.transaction.send_letter)
         kept = [tup for tup in batch.tups if id(tup) not in refused]
         if error.rest_is_written:  # so a restart finds the whole batch or none, and never sends a part in another way
@@ -451,8 +459,18 @@ class SinkProcessor(Processor):
         tups = self.input.next_tuples(GATHER_AT_ONCE, None) if self.task.gate.blocked == 0 else []
         if tups:
             self.gathered.add(tups)
-            self.transaction.finish_tuples(tups, [])
+            if self.keeps_roots:
+                self.finish_keeping_roots(tups)
+            else:
+                self.transaction.finish_tuples(tups, [])
         return len(tups)
+
+    def finish_keeping_roots(self, tups: list[Tuple]) -> None:
+        anchors = [tup._anchor for tup in tups]
+        roots = {anchor: roots_behind(anchor) for anchor in set(anchors)}
+        self.transaction.finish_tuples(tups, [])
+        for tup, anchor in zip(tups, anchors, strict=True):
+            tup._anchor = roots[anchor] or None
 
     def end_turn(self) -> None:
         if self.early is not None:

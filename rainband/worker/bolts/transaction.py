@@ -117,7 +117,7 @@ class Transaction:
                     trees.append(tree)
                 tup._anchor = None
         # Any tuple of the batch may be the reason for an emit, so the emits belong to the trees of all of them.
-        group = anchor_of_all(trees) if emitter.held > 0 else None
+        group = anchor_of_all(trees) if emitter.held > 0 or emitter.notes else None
         if group is not None:
             group.count += 1
         emitter.send(group)
@@ -145,7 +145,12 @@ class Transaction:
         if letter.time is None and emitter.output(letter.kind).timed:
             letter.time = call.time
         self.retries.post(letter)
-        emitter.notes.append(partial(emitter.setup.letters.add, letter))
+        emitter.notes.append(partial(self.keep_letter, letter))
+
+    def keep_letter(self, letter: Letter) -> None:
+        self.emitter.setup.letters.add(letter)
+        if letter.late_by_s is None:
+            self.emitter.run_queue.note_dead_letter(self.emitter.anchor_of_notes)
 
     def send_letter(self, letter: Letter, tree: Tree | None) -> None:
         emitter = self.emitter

@@ -93,6 +93,8 @@ class StateKeeper:
         saved = saved_state(checkpoints, wiring.plan, surroundings, self.disk)
         requests = rewrite_requests(checkpoints.assignment.checkpoint, wiring)
         restore_tasks(chain(saved, requests), restoring, wiring, self.watermarks)
+        if checkpoints.root_reports is not None:
+            checkpoints.root_reports.label_restored()
         checkpoints.pace.begin()
         if self.gap_marks is not None and not checkpoints.on_hold:
             self.file_watch = FileWatch(checkpoints, self.gap_marks, now)

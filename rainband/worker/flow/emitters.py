@@ -15,6 +15,7 @@ from mypy_extensions import i64
 
 from rainband.acker.pending import PendingTrees
 from rainband.acker.tree import Tree, TreeGroup, anchor_of_all
+from rainband.acker.unacked import UnackedRows
 from rainband.clock import to_seconds
 from rainband.errors import ArgumentForgotten, EmitRefused, ValueRefused
 from rainband.groupings.choosers import Shuffle
@@ -466,6 +467,7 @@ class SpoutEmitter(Emitter):
         tracks_trees: bool = True,
         by_turn: bool = False,
         acks_wait: bool = False,
+        unacked: UnackedRows | None = None,
     ) -> None:
         Emitter.__init__(self, setup)
         self.pending = pending
@@ -490,6 +492,7 @@ class SpoutEmitter(Emitter):
         self.collected_s = 0.0  # for the next Turn
         self.turns: dict[int, Turn] = {}
         self.acks_wait = acks_wait  # for the checkpoint that covers their rows
+        self.unacked = unacked  # if acks also wait for processing. Then the two fields below have only untracked rows
         self.ids_since_cut: list[object] = []
         self.ids_by_checkpoint: dict[int, list[object]] = {}  # emitted before its snapshot, until it is complete
 
@@ -509,6 +512,12 @@ class SpoutEmitter(Emitter):
     def count_inherited(self, rows: int) -> None:
         """Count rows that the previous generation emitted, and this one settles."""
         self.tracked += rows
+
+    def inherit_unacked(self, old: SpoutEmitter) -> None:
+        """Continue with the unacked rows of the previous generation, and give new rows higher roots than theirs."""
+        self.unacked = old.unacked
+        self.pending.prefix = old.pending.prefix
+        self.pending.counter = old.pending.counter
 
     def take_acked_at_once(self) -> list[object]:
         message_ids = self.acked_at_once
@@ -700,6 +709,13 @@ class SpoutEmitter(Emitter):
         self.turns[int(tree.root)] = turn
         return turn
 
+    def split_turn(self, turn: Turn) -> Turn:
+        """Begin another tree for the next row, which may have moved the spout's watermark already."""
+        self.end_turn()
+        following = self.begin_turn()
+        following.watermark = turn.watermark
+        return following
+
     def end_turn(self) -> None:
         """End the tree of this turn. Later emits belong to a new one."""
         turn = self.turn
@@ -711,6 +727,8 @@ class SpoutEmitter(Emitter):
         """Assign everything emitted so far to checkpoint `number`."""
         self.ids_by_checkpoint[number] = self.ids_since_cut
         self.ids_since_cut = []
+        if self.unacked is not None:
+            self.unacked.take_snapshot(number)
 
     def take_covered(self, number: int) -> list[object]:
         """The message ids that checkpoint `number` covers. Each is returned only once."""
@@ -729,8 +747,9 @@ class SpoutEmitter(Emitter):
         self.tracked -= 1
         if self.turn is not None:
             tree.count -= 1
-            self.turn.message_ids.pop()
-            if self.acks_wait:
+            if self.turn.message_ids.pop() is not None and self.unacked is not None:
+                del self.unacked.message_ids[int(tree.root)]
+            elif self.acks_wait:
                 self.ids_since_cut.pop()
         else:
             # Some of its tuples may have been delivered already. They find no tree, and change nothing.
@@ -741,9 +760,13 @@ class SpoutEmitter(Emitter):
         self.begun += 1
         if self.by_turn:
             turn = self.turn or self.begin_turn()
+            if self.unacked is not None and turn.message_ids:
+                turn = self.split_turn(turn)
             self.tracked += 1
             turn.message_ids.append(message_id)
-            if self.acks_wait:
+            if self.unacked is not None and message_id is not None:
+                self.unacked.message_ids[int(turn.tree.root)] = message_id
+            elif self.acks_wait:
                 # The row is acked when a checkpoint covers it. Its tree is complete before, but its effects could still
                 # be lost.
                 self.ids_since_cut.append(message_id)

@@ -21,7 +21,17 @@ from rainband.worker.flow.receive_credit import ReceiveCredit
 from rainband.worker.flow.run_queue import RunQueue
 from rainband.worker.flow.targets import CYCLE_MAX, Target, cycle_is_full
 from rainband.worker.flow.task_runner import TaskRunner
-from rainband.worker.flow.wire import ASK, READ_STAMP, AckMessage, Ids, RunReader, TupleMessage, all_roots, tuples_in
+from rainband.worker.flow.wire import (
+    ASK,
+    READ_STAMP,
+    AckMessage,
+    Ids,
+    RunReader,
+    TupleMessage,
+    all_roots,
+    roots_by_tuple,
+    tuples_in,
+)
 
 if TYPE_CHECKING:
     from rainband.worker.trees.tracker import TreeTracker
@@ -89,6 +99,7 @@ class Inbound:
         self.received: i64 = 0
         self.refused: i64 = 0
         self.stamps: ReadStamps | None = None  # only in a stateful topology
+        self.reads_roots = False  # whether `read` gives tuples their roots
         self.read_at = inf  # of the message that is being delivered, if it has a stamp
 
     def receive_tuples(self, sender: str, payload: bytes) -> None:
@@ -157,7 +168,8 @@ class Inbound:
 
     def read(self, payload: bytes) -> dict[int, list[Tuple]]:
         """The readable tuples in a message, by receiving task. Delivers nothing."""
-        number, _, targets, source_spans, _, _, _, packed, data = decode_data(payload)
+        number, _, targets, source_spans, runs, _, further_roots, packed, data = decode_data(payload)
+        roots = roots_by_tuple(runs, further_roots) if self.reads_roots else []
         rows, unread = self.decode(number, total_of(source_spans[1::2]), packed, data)
         tasks = [targets] * len(rows) if isinstance(targets, int) else targets
         by_task: dict[int, list[Tuple]] = {task: [] for task in set(tasks)}
@@ -166,7 +178,7 @@ class Inbound:
             source = self.source(number, emitter)
             for at in range(start, start + span):
                 if at not in unread:
-                    by_task[tasks[at]].append(make_tuple(rows[at], source, None))
+                    by_task[tasks[at]].append(make_tuple(rows[at], source, roots[at] if roots else None))
             start += span
         return by_task
 

@@ -61,6 +61,7 @@ class TransactionEmitter(BoltEmitter):
         self.has_own_thread = has_own_thread  # its bolt is a StatefulBolt that blocks
         self.copies: list[tuple[OutputStream, int]] = []
         self.notes: list[Callable[[], None]] = []  # called when the call has returned
+        self.anchor_of_notes: Tree | None = None  # of that call, while they run
 
     def begin(self, tup: Tuple) -> None:
         """`tup` is about to be executed, and what the call emits belongs to its tree."""
@@ -159,6 +160,7 @@ class TransactionEmitter(BoltEmitter):
             self.copies = []
         if self.notes:
             notes, self.notes = self.notes, []
+            self.anchor_of_notes = anchor
             for note in notes:
                 note()
 

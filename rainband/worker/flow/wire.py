@@ -142,3 +142,18 @@ def all_roots(runs: bytes, further_roots: dict[int, list[int] | int]) -> list[in
 def roots_of(kept: object) -> list[int]:
     """The roots that a link kept with a message."""
     return all_roots(kept[0], kept[1]) if isinstance(kept, tuple) else []
+
+
+def roots_by_tuple(runs: bytes, further_roots: dict[int, list[int] | int]) -> list[tuple[int, ...]]:
+    """Return the roots of each tuple in a message, or nothing if none is tracked."""
+    reader = RunReader(runs)
+    by_run: list[tuple[int, ...]] = []
+    by_tuple: list[tuple[int, ...]] = []
+    while reader.next():
+        others = further_roots.get(int(reader.number), [])
+        if isinstance(others, int):
+            by_run.append(by_run[others])
+        else:
+            by_run.append((int(reader.root), *others))
+        by_tuple += by_run[-1:] * int(reader.length)
+    return by_tuple

@@ -39,6 +39,7 @@ def give_up_unsent(local_task: LocalTask, tup: Tuple, target: Target, consumer: 
 def announce(local_task: LocalTask, letter: Letter, tree: Tree | None) -> None:
     """Emit the letter of a row that could not be serialized. Its values become text, so that the letter can be."""
     emitter = local_task.runner.emitter
+    emitter.run_queue.note_dead_letter(tree)
     out = emitter.output(DEAD_LETTERS)
     row = letter.source, letter.stream, shortened(letter.values), 0, short(letter.reason)
     emitter.route(out, (*row, letter.time or 0.0) if out.timed else row, tree)

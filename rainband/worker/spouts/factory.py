@@ -6,10 +6,12 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from rainband.acker.unacked import UnackedRows
 from rainband.topology.components import ReliableSpout, overrides
 from rainband.topology.context import TopologyContext
 from rainband.topology.event_times import watching_repeated_hours
 from rainband.topology.row_times import event_time_of
+from rainband.topology.spout_acks import acks_when_processed
 from rainband.watermarks.progress import SpoutProgress
 from rainband.worker.flow.emitters import SpoutEmitter
 from rainband.worker.flow.task_setup import TaskSetup
@@ -39,6 +41,7 @@ class SpoutFactory:
         timeout_s = float(context.config["topology.message.timeout.secs"])
         self.limit = PendingLimit(pending_max, timeout_s, wiring.run_queue.now, wiring.plan.levels, wiring.burst)
         event_time = event_time_of(instance, context.component, wiring.plan.components[context.component].streams)
+        awaits_processing = wiring.acks_wait and acks_when_processed(wiring.plan, context.component, instance)
         self.emitter = SpoutEmitter(
             setup,
             wiring.pending_trees(setup.task),
@@ -51,6 +54,7 @@ class SpoutFactory:
             tracks_trees=not wiring.tracker.acker_tasks,
             by_turn=wiring.plan.has_state,
             acks_wait=wiring.acks_wait,
+            unacked=UnackedRows() if awaits_processing else None,
         )
 
     def build(self) -> SpoutTask:

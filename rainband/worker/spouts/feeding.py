@@ -94,7 +94,7 @@ class SpoutFeed:
         # SQL sends a batch as one tuple, and a row taker needs none, so neither fills an inbox.
         if not self.has_own_batches and (emitter.default is None or row_taker_of(emitter.default) is None):
             rows_max = max(1, min(BATCH_ROWS, int(self.task.full_at - emitter.begun)))
-        if emitter.by_turn or not emitter.acking:
+        if (emitter.by_turn and emitter.unacked is None) or not emitter.acking:
             return min(rows_max, emitter.setup.credit_limit)
         room = min(int(self.task.pending_limit) - len(emitter.pending), self.spout.unfinished.room())
         return max(1, min(rows_max, room))

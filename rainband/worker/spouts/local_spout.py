@@ -73,7 +73,14 @@ class LocalSpout(LocalTask):
     def awaits_checkpoint(self) -> bool:
         """Whether it has emitted rows that are not in a checkpoint yet."""
         emitter = self.runner.emitter  # an unfinished checkpoint does not matter if it has no new rows
-        return bool(emitter.ids_since_cut) or any(emitter.ids_by_checkpoint.values())
+        return bool(emitter.ids_since_cut) or any(emitter.ids_by_checkpoint.values()) or self.awaits_verdicts
+
+    @property
+    def awaits_verdicts(self) -> bool:
+        """Whether its acks wait for processing, and a row has not had its `ack` or `fail` yet."""
+        spout = self.runner
+        unacked = spout.emitter.unacked
+        return unacked is not None and bool(unacked.message_ids or spout.is_acking or spout.failed_ids)
 
     @property
     def exhausted(self) -> bool:
@@ -130,19 +137,24 @@ class LocalSpout(LocalTask):
         return self.reliable is not None and self.reliable.position is not None
 
     @property
+    def rewinds(self) -> bool:
+        """Whether a new instance can take over at any time: it can seek, and no row waits for its processing."""
+        return self.can_seek and self.runner.emitter.unacked is None
+
+    @property
     def survives(self) -> bool:
-        """Whether the next generation continues with the same instance, because it cannot seek."""
-        return self.opened and not self.can_seek
+        """Whether the next generation continues with the same instance, because it does not rewind."""
+        return self.opened and not self.rewinds
 
     @property
     def may_still_emit(self) -> bool:
-        """Whether it may still emit rows that it cannot read again, although it is paused."""
-        return self.owes_replays or (self.runner.busy and not self.can_seek)
+        """Whether it may still emit rows that it cannot read again, or get acks, although it is paused."""
+        return self.owes_replays or self.awaits_verdicts or (self.runner.busy and not self.can_seek)
 
     @property
     def owes_replays(self) -> bool:
         """Whether rows wait for a replay that would be lost with this task, because it cannot seek."""
-        if self.reliable is None or self.can_seek:
+        if self.reliable is None or self.rewinds:
             return False
         return bool(self.reliable.unfinished.retries or self.runner.failed_ids)
 
@@ -155,7 +167,7 @@ class LocalSpout(LocalTask):
     @property
     def is_unsettled(self) -> bool:
         """Whether closing it now would lose rows or make its source repeat some, because it cannot seek."""
-        return not self.can_seek and (self.runner.is_acking or self.owes_replays or self.awaits_checkpoint)
+        return not self.rewinds and (self.runner.is_acking or self.owes_replays or self.awaits_checkpoint)
 
     def take_snapshot(self, snapshot: Snapshot) -> None:
         super().take_snapshot(snapshot)

@@ -23,7 +23,7 @@ from rainband.worker.spouts.unfinished import DeadLetterId, ReplayedId, Unfinish
 from rainband.worker.tasks.binding import bind_methods
 from rainband.worker.tasks.instruments import Instruments, instrumented
 from rainband.worker.tasks.turns import OnError
-from rainband.worker.trees.verdicts import LOST
+from rainband.worker.trees.verdicts import DEAD_LETTERED, LOST
 
 if TYPE_CHECKING:
     from rainband.worker.failures.outage import Outages
@@ -69,7 +69,7 @@ class ReplayingSpout:
         self.finished = False
         self.feed: SpoutFeed | None = None
         self.position: Callable[[], object] | None = self.position_to_store if can_seek(instance) else None
-        self.checkpoints_replay = emitter.acks_wait and self.position is not None
+        self.checkpoints_replay = emitter.acks_wait and self.position is not None and emitter.unacked is None
         self.partitions_known = -1  # how many its position had when it was last asked, if that is a dict
         self.has_ack = overrides(instance, "ack")
         self.acks_in_bulk = self.checkpoints_replay and instruments is None and not (self.has_ack or runs_off_loop)
@@ -112,6 +112,7 @@ class ReplayingSpout:
         self.unfinished = survivor.unfinished
         self.letters.take_over(survivor.unfinished)
         self.finished = survivor.finished
+        self.last_position = survivor.last_position
         self.unfinished.repeat(uncovered, now)
 
     def position_to_store(self) -> object:
@@ -147,6 +148,10 @@ class ReplayingSpout:
         """For a checkpoint: the position at which to continue, and whether the spout has finished."""
         if self.position is None:
             return None, self.finished
+        if self.emitter.unacked is not None:  # a restarted spout must repeat these rows, or it would never ack them
+            has_unacked, position = self.unfinished.lowest_position()
+            if has_unacked:
+                return position, False
         return self.current_position(), self.finished_at_position if self.runs_off_loop else self.finished
 
     def current_position(self) -> object:
@@ -327,6 +332,9 @@ class ReplayingSpout:
             self.letters.settled(False)
         elif self.instruments is not None:
             self.instruments.settled(self.emitter.component, self.emitter.task, message_id, False)
+        if reason == DEAD_LETTERED:
+            self.unfinished.forget(message_id)
+            return None if isinstance(message_id, DeadLetterId) else self.user_fail(message_id)
         if reason == LOST:
             # A process died. The row is not to blame, so this does not count as a try.
             self.unfinished.lost(message_id, now)

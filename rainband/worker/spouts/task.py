@@ -24,7 +24,7 @@ from rainband.worker.spouts.source_sleep import SourceSleep
 from rainband.worker.tasks.return_check import check_returned
 from rainband.worker.tasks.turns import PIECES, SLOW_CALL_S, TURN_S, OnError, adapted_budget
 from rainband.worker.trees.pending_limit import PendingLimit
-from rainband.worker.trees.verdicts import LOST, TIMED_OUT
+from rainband.worker.trees.verdicts import DEAD_LETTERED, LOST, TIMED_OUT
 
 PAUSE_MIN_S: Final = 1.0
 PAUSE_MAX_S: Final = 60.0
@@ -100,6 +100,7 @@ class SpoutTask(GatedTask):
         self.acked: i64 = 0
         self.failed: i64 = 0
         self.timed_out: i64 = 0
+        self.finished_turns: i64 = 0
         self.complete_s = 0.0
         self.latency = Histogram()
         self.calls: i64 = 0
@@ -229,6 +230,7 @@ class SpoutTask(GatedTask):
         """The same in a topology with state, where failed trees are not reported to the spout."""
         self.emitter.turns.pop(int(turn.tree.root), None)
         if done:
+            self.finished_turns += 1
             count = len(turn.message_ids)
             latency = now - turn.tree.started
             self.complete_s += latency * count
@@ -249,6 +251,22 @@ class SpoutTask(GatedTask):
         if self.reliable is not None and self.reliable.acks_in_bulk:
             names = self.reliable.ack_in_bulk(names)
         self.acked_ids.extend(names)
+        self.settle_processed(number)
+
+    def settle_processed(self, checkpoint: int) -> None:
+        """Ack or fail the rows that a complete checkpoint shows as processed, if the spout waits for that."""
+        unacked = self.emitter.unacked
+        if unacked is None:
+            return
+        if unacked.message_ids:
+            self.moves += 1  # another checkpoint must follow, for the remaining rows or the new position
+        acked, failed = unacked.confirm(checkpoint)
+        self.acked += len(acked)
+        self.acked_ids.extend(acked)
+        self.failed += len(failed)
+        for message_id in failed:
+            self.failed_ids.append((message_id, DEAD_LETTERED))
+            self.failure_reasons.append(UNKNOWN)
 
     @property
     def busy(self) -> bool:
@@ -278,6 +296,15 @@ class SpoutTask(GatedTask):
         self.acked += len(covered)
         self.acked_ids = old.acked_ids + [name for name in covered if name is not None]
         uncovered = old.emitter.uncovered()
+        self.failed_ids.extend(old.failed_ids)
+        self.failure_reasons.extend(old.failure_reasons)
+        if (unacked := old.emitter.unacked) is not None:
+            self.emitter.inherit_unacked(old.emitter)
+            inherited = len(unacked.message_ids)
+            self.settle_processed(checkpoint)
+            lost = unacked.return_to(checkpoint)
+            self.emitter.count_inherited(inherited - len(lost))
+            uncovered += lost
         if old.reliable is not None and self.reliable is not None:
             self.reliable.take_over(old.reliable, uncovered, now)
             return
@@ -285,8 +312,6 @@ class SpoutTask(GatedTask):
         self.calls_left = old.calls_left
         if self.repeats:  # the rows may come back in any order, so event time has to wait for them
             self.emitter.progress.wait_for({*old.emitter.progress.awaited, *uncovered} - {None}, now)
-        self.failed_ids.extend(old.failed_ids)
-        self.failure_reasons.extend(old.failure_reasons)
         # The spout has sent these rows, but all workers have returned to a moment before.
         for name in uncovered:
             self.repeat_lost(name)
@@ -390,6 +415,9 @@ class SpoutTask(GatedTask):
         if self.deliver_verdicts():
             # The spout may have something to emit now, since ack and fail are calls of user code.
             self.idle_until = 0.0
+        if (unacked := self.emitter.unacked) is not None:  # a row stays pending when its tree is finished
+            room = self.limit.ceiling - len(unacked.message_ids)
+            self.pending_limit = min(self.limit.size, len(self.emitter.pending) + room)
         if self.before_turn is not None:
             self.before_turn(now)
 
@@ -503,6 +531,8 @@ class SpoutTask(GatedTask):
     @property
     def settled_in_time(self) -> int:
         """Excludes timeouts, which do not show how fast the bolts are."""
+        if self.emitter.unacked is not None:
+            return int(self.finished_turns)
         return int(self.acked + self.failed - self.timed_out)
 
     def limit_reached(self, peers: int, room_limit_min: int, now: float) -> None:

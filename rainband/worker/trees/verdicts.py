@@ -7,3 +7,4 @@ from typing import Final
 FAILED: Final = 0
 TIMED_OUT: Final = 1
 LOST: Final = 2
+DEAD_LETTERED: Final = 3  # by a bolt or sink in a stateful topology, so the spout must not replay the row
