@@ -1,6 +1,6 @@
 """A random series of deploys, rollbacks, rescalings, drains and replays, with kills and damage in the middle of them.
 
-    PYTHONPATH=tests:examples python -m faults.series --runs 10 [--steps 12] [--seed N] [--damage 0.5]
+    PYTHONPATH=tests:examples python -m faults.series --runs 10 [--steps 12] [--seed N] [--damage 0.5] [--spares always]
 
 Each step is a real command. While it runs, a worker, a supervisor, Nimbus or the command itself may get a kill -9, and
 one file with state may have a bit flipped, be cut or be deleted. At the end the table must have each number once, with
@@ -47,9 +47,10 @@ HANGS_S = 180.0
 class Series:
     """One topology on a cluster of its own. `told` has each step, its victim, its damage and its exit code."""
 
-    def __init__(self, arena, rpc, seed, damaged_share):
+    def __init__(self, arena, rpc, seed, damaged_share, spares):
         self.arena, self.rpc, self.dice = arena, rpc, Random(seed)
         self.damaged_share = damaged_share
+        self.settings = ["-c", f"topology.spare.workers={spares}"] if spares else []
         self.budget_mb = 1 - seed % 2
         self.database = arena.directory / "steps.db"
         self.told = []
@@ -118,7 +119,7 @@ class Series:
 
     def version(self, summer, options):
         sizes = [self.dice.randint(1, 4), self.workers(), self.budget_mb]
-        return ["--", str(self.arena.directory), summer, *map(str, sizes), options or "-"]
+        return [*self.settings, "--", str(self.arena.directory), summer, *map(str, sizes), options or "-"]
 
     def workers(self):
         return str(self.dice.randint(1, 3))
@@ -199,6 +200,7 @@ class Series:
         lost = [n for n in range(end) if n not in times]
         surplus = [] if self.may_repeat else [n for n, seen in times.items() if seen > 1 or n >= end]
         found = {"rows": end, "wrong": wrong[:10], "lost": lost[:10], "surplus": surplus[:10], "steps": self.told}
+        found["spares_used"] = sum(len(self.arena.logged(name, "from a spare")) for name in self.arena.names)
         return {"equal": not (wrong or lost or surplus), **found}
 
 
@@ -206,12 +208,12 @@ def summer_in(plan):
     return next(name for name in SUMMERS if name in plan.components)
 
 
-def run(directory, seed, steps, damaged_share=0.5):
+def run(directory, seed, steps, damaged_share=0.5, spares=None):
     with (
         Arena(directory, supervisors=2, slots=3, settings=QUICK) as arena,
         contextlib.closing(RpcClient(arena.address)) as rpc,
     ):
-        return Series(arena, rpc, seed, damaged_share).play(steps)
+        return Series(arena, rpc, seed, damaged_share, spares).play(steps)
 
 
 def main():
@@ -220,11 +222,12 @@ def main():
     flags.add_argument("--steps", type=int, default=12)
     flags.add_argument("--seed", type=int, default=SystemRandom().randrange(10**6))
     flags.add_argument("--damage", type=float, default=0.5, help="the share of the steps in which a file is damaged")
+    flags.add_argument("--spares", choices=("planned", "always"), help="the value of topology.spare.workers")
     given = flags.parse_args()
     for seed in range(given.seed, given.seed + given.runs):
         directory = Path(tempfile.mkdtemp(prefix=f"rainband-series-{seed}-"))
         print(f"seed {seed} in {directory}", file=sys.stderr)
-        found = run(directory, seed, Random(f"steps {seed}").choices(STEPS, k=given.steps), given.damage)
+        found = run(directory, seed, Random(f"steps {seed}").choices(STEPS, k=given.steps), given.damage, given.spares)
         print(json.dumps({"seed": seed, **found}), flush=True)
         if not found["equal"]:
             return 1
