@@ -25,7 +25,7 @@ from rainband.supervisor import core, slot
 from rainband.supervisor.core import ReportTimes, SupervisorAction, SupervisorCore
 from rainband.supervisor.disk import SupervisorMemory
 from rainband.supervisor.slot import SlotPhase, SlotState
-from rainband.worker.shell import WorkerShell, waiting_for_generation
+from rainband.worker.shell import BUSY_SHARE, WorkerShell, waiting_for_generation
 from rainband.worker.spouts.local_spout import LocalSpout
 from rainband.worker.worker import Worker
 
@@ -226,6 +226,8 @@ class LocalSupervisor:
                 continue
             before = worker.state
             wanted_at = worker.step(now)
+            if worker.assignment.is_in_transition and worker.plan.has_state:  # Nimbus waits for empty queues
+                self.core.heartbeat_at = min(self.core.heartbeat_at, now + BUSY_SHARE * BEAT_S)
             if worker.keeper.has_news:
                 if (part := worker.keeper.take_paced_part()) is not None:
                     self.parts.append(PassPart(self.name, self.incarnation, worker.assignment.topology_id, port, part))

@@ -87,6 +87,11 @@ class Assignment(Record, frozen=True):
     is_own_savepoint: bool = False  # `checkpoint` was made of one of this run's, whose folder must therefore exist
     no_reuse_until: float = 0.0  # until this wall time, generations start in new processes: see the worker's `reuse.py`
 
+    @property
+    def is_in_transition(self) -> bool:
+        """Whether the spouts are paused for a savepoint, a rebalance, a deploy or a kill."""
+        return self.status not in (TopologyStatus.ACTIVE, TopologyStatus.INACTIVE)
+
     def slots(self) -> list[Slot]:
         """Slots in use, sorted."""
         return sorted({p.slot for p in self.placements})

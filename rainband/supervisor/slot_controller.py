@@ -542,6 +542,9 @@ class SlotController:
         self.idle_beats = self.idle_beats + 1 if is_idle(beat) else 0
         still_news = 0 < self.idle_beats <= IDLE_BEATS_TOLD
         self.changed |= bool(beat.errors) or last is None or urgent_facts(last) != urgent_facts(beat) or still_news
+        if last is not None and work_left(last) != work_left(beat):
+            assignment = self.supervisor.assignment(beat.topology_id)
+            self.changed |= assignment is not None and assignment.is_in_transition
         if beat.state is WorkerState.RUNNING:
             self.load = None
             self.feed(slot.WorkerReady(beat.pid), now)
@@ -683,6 +686,12 @@ def with_earlier_positions(last: WorkerHeartbeat | None, beat: WorkerHeartbeat) 
 def is_idle(beat: WorkerHeartbeat) -> bool:
     """Whether the worker has nothing to do until new input arrives, even if bolts hold tuples."""
     return beat.in_flight == 0 and (beat.pending == 0 or beat.exhausted)
+
+
+def work_left(beat: WorkerHeartbeat) -> tuple[object, ...]:
+    """The data from which Nimbus proves that no tuple is in flight. During a pause, it is urgent too."""
+    queued = {count.task: count.queued for count in beat.tasks if count.queued}
+    return (beat.idle, beat.in_flight, beat.pending, beat.links, queued)
 
 
 def urgent_facts(beat: WorkerHeartbeat) -> tuple[object, ...]:

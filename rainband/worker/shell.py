@@ -23,6 +23,7 @@ from rainband.worker.worker import NEVER, Worker
 
 BUSY_SHARE = 0.2  # of the usual time between heartbeats, while there is work
 FAST_IDLE_BEATS = 3  # fast heartbeats after the last work, because Nimbus needs several to be sure that it was the last
+QUICK_SHARE = 0.01  # after each step of a pause, because results wait for these heartbeats. It doubles to BUSY_SHARE
 DRAIN_S = 1.0
 
 MakeWorker = Callable[[Assignment, dict[int, LocalSpout]], Worker]
@@ -56,6 +57,7 @@ class WorkerShell:
         self.beat_at = self.last_beat_at = 0.0
         self.has_worked = False  # since the last heartbeat
         self.idle_beats = 0  # heartbeats in a row without work
+        self.paused_share = QUICK_SHARE
         self.is_answered = False  # the supervisor has answered our hello
         self.stop_wanted = False
         self.stop_at = NEVER
@@ -103,6 +105,7 @@ class WorkerShell:
 
     def _take_assignment(self, assignment: Assignment, now: float) -> None:
         self.beat_at = now  # Nimbus waits until every worker has reported that it knows the assignment
+        self.paused_share = QUICK_SHARE
         has_tasks = bool(assignment.on(self.worker.slot))
         if has_tasks and assignment.generation > self.worker.assignment.generation:
             if not self.may_reuse(assignment):
@@ -139,7 +142,11 @@ class WorkerShell:
         """Send a heartbeat, and decide when the next one is due."""
         self.last_beat_at = now
         self.idle_beats = 0 if self.has_worked else self.idle_beats + 1
-        self.beat_at = now + self.beat_s * (BUSY_SHARE if self.idle_beats < FAST_IDLE_BEATS else 1.0)
+        share = BUSY_SHARE if self.idle_beats < FAST_IDLE_BEATS else 1.0
+        if self.worker.assignment.is_in_transition:
+            share = self.paused_share
+            self.paused_share = min(2 * share, BUSY_SHARE)
+        self.beat_at = now + self.beat_s * share
         self.has_worked = False
         self.worker.state_answers.forget_unused(now)
         self.worker.letter_answers.forget_unused(now)

@@ -6,5 +6,5 @@ checkpoint is listed in shared storage, which `manifest_writer` then does. `chec
 keep the frequent writes small.
 
 `savepoints` collects the state of a paused topology, and `backups` serves the clients that store it elsewhere.
-`lineage` says which line of state a new run continues.
+`extra_checkpoints` keeps that pause short. `lineage` says which line of state a new run continues.
 """

@@ -26,6 +26,7 @@ from dataclasses import dataclass, field
 import msgspec
 
 from rainband.errors import Refused, SavepointOutdated
+from rainband.nimbus.checkpointing.extra_checkpoints import ExtraCheckpoints
 from rainband.nimbus.deploys import admission
 from rainband.nimbus.deploys.lifecycle import Phase
 from rainband.nimbus.entries import TopologyEntry
@@ -39,6 +40,9 @@ PAUSE_S = 30.0
 
 OUT_S = 2.0
 """How long the other tuples get to finish while a bolt is out."""
+
+EXTRA_S = 1.0
+"""How long the checkpoint at the end of the wait may take, before an earlier one of the pause is chosen."""
 
 FROM_LAST_CHECKPOINT = (
     "If a call never returns, deploy with --from-last-checkpoint, or from_last_checkpoint=True. Rows since that "
@@ -65,6 +69,7 @@ class SavepointUpload:
     trouble: str = ""  # why Nimbus could not store a file
     progressed_at: float = 0.0  # when its checkpoint was chosen, or a file has arrived
     has_damage: bool = False  # a checkpoint was given up, and no other one has been chosen since
+    extra: ExtraCheckpoints = field(default_factory=ExtraCheckpoints)
 
     @property
     def is_complete(self) -> bool:
@@ -228,13 +233,21 @@ class Savepoints:
         if not upload.has_chosen(assignment.generation):
             if last is None or last.number <= upload.after or last.generation != assignment.generation:
                 return False
-            if not (last.is_still or last.is_stuck) and now < upload.still_by:
-                return False
+            if not (last.is_still or last.is_stuck):
+                if now < upload.still_by:
+                    upload.extra.passed_over = last.number
+                if last.number == upload.extra.passed_over and now < upload.still_by + EXTRA_S:
+                    return False
             if self.damaged_in(entry.topology_id, last):
                 upload.has_damage = True
                 return False
             upload.choose(last, assignment, now)
         return not upload.is_complete
+
+    def find_unchosen(self, entry: TopologyEntry) -> SavepointUpload | None:
+        """The savepoint for which a topology is paused, if it still needs a checkpoint."""
+        upload = self._uploads.get(entry.topology_id)
+        return upload if is_paused_to_copy(entry) and self.may_follow(entry) else None
 
     def fall_back(self, entry: TopologyEntry, last: Checkpoint | None, now: float) -> None:
         """Choose the last checkpoint from before the pause, because none follows it.

@@ -90,6 +90,7 @@ class Transitions:
     def advance(self, now: float) -> None:
         """End the waits that are over."""
         for topology_id, due, known in self._waiting():
+            self._request_checkpoint(known, now)
             entry, hung = known.entry, known.reports.hung(known.entry)
             if hung and now >= due and is_paused_to_copy(entry):  # no further checkpoint will complete
                 self._savepoints.fall_back(entry, self._topologies.last_checkpoint(entry), now)
@@ -99,6 +100,14 @@ class Transitions:
                 known.due = now + self._launch_s
             elif now >= due or self._is_over(known, now):
                 self._topologies.attempt(topology_id, partial(self.end, known, now))
+
+    def _request_checkpoint(self, known: KnownTopology, now: float) -> None:
+        entry = known.entry
+        upload = self._savepoints.find_unchosen(entry)
+        if upload and entry.assignment and upload.extra.is_due(entry, known.reports, upload.still_by, now):
+            assignment = assignments.newer(entry.assignment, self._topologies.epoch)
+            if self._topologies.try_write(entry, replace(entry, assignment=assignment)):
+                upload.extra.note_request(now)
 
     def _end_hung_move(self, known: KnownTopology, reasons: Iterable[str], now: float) -> None:
         self.end(known, now)
