@@ -10,8 +10,9 @@ import msgspec
 import pytest
 
 from rainband.host.directories import stacks_path
-from rainband.host.messages import HeartbeatMessage, Loading
-from rainband.records.heartbeats import ErrorRecord, TaskCount, WorkerHeartbeat, WorkerState
+from rainband.host.messages import HeartbeatMessage, Hello, Loading, Stop
+from rainband.records.heartbeats import ErrorRecord, LinkCount, TaskCount, WorkerHeartbeat, WorkerState
+from rainband.records.placement import Assignment, TopologyStatus
 from rainband.supervisor import slot
 from rainband.supervisor.slot import SlotTimeouts
 from rainband.supervisor.slot_controller import SlotController, StacksWanted, SupervisorServices
@@ -113,3 +114,32 @@ def test_a_slow_import_is_reported_before_the_first_heartbeat(controller):
     controller.check_worker(2.0)
     assert (controller.report().state, controller.report().loading) == (WorkerState.STARTING, "model")
     assert hear(controller, BEAT).loading == ""
+
+
+def test_a_worker_that_does_not_belong_on_the_slot_is_stopped(controller):
+    sent = []
+    controller.supervisor.disk = SimpleNamespace(memory=SimpleNamespace(workers={}))
+    controller.supervisor.send = lambda port, message: sent.append((port, message))
+    controller.receive(Hello(6700, pid=8, incarnation=2, topology_id="t-1"), 1.0)
+    assert sent == [(6700, Stop(drain=False))]
+
+
+@pytest.mark.parametrize("status", ["ACTIVE", "INACTIVE", "REBALANCING", "SAVING", "KILLED"])
+@pytest.mark.parametrize(
+    ("before", "after", "is_progress"),
+    [
+        ({}, {}, False),
+        ({}, {"links": (LinkCount("b:6700", 2, 1, 1),)}, True),
+        ({}, {"idle": True}, True),
+        ({"pending": 2}, {"pending": 1}, True),
+        ({"in_flight": 2}, {"in_flight": 1}, True),
+        ({"tasks": (TaskCount(1, "a", queued=1),)}, {}, True),
+    ],
+)
+def test_a_pause_hears_at_once_of_a_worker_that_settles(controller, status, before, after, is_progress):
+    controller.supervisor.assignment = lambda topology_id: Assignment(topology_id, 1, TopologyStatus(status), (), {})
+    for _ in range(10):  # a trickle of rows leaves a worker idle at each heartbeat
+        hear(controller, msgspec.structs.replace(BEAT, **before))
+    controller.changed = False
+    hear(controller, msgspec.structs.replace(BEAT, **after))
+    assert controller.changed == (is_progress and "ACTIVE" not in status)

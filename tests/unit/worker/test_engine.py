@@ -7,12 +7,15 @@ from collections import Counter
 import pytest
 from hypothesis import HealthCheck, Phase, given, settings
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from kit.bench import Bench, placing
 from kit.parts import Numbers, Pairs, Pass, Poison, ReliableNumbers, Sink, Twice
+from rainband.host.messages import Assign
 from rainband.records.placement import TopologyStatus
 from rainband.topology.builder import TopologyBuilder
 from rainband.topology.graph import Topology
+from rainband.worker.shell import WorkerShell
 
 GROUPINGS = ("shuffle", "fields", "partial_key", "all", "global", "none", "local_or_shuffle")
 
@@ -231,3 +234,27 @@ def test_a_worker_keeps_nothing_of_tasks_that_left() -> None:
         for edges in worker.wiring.edges.values():
             for edge, _ in edges:
                 assert len(edge.choosers) <= tasks.count(edge.source)
+
+
+def test_a_worker_compares_the_epochs_of_assignments_before_their_versions():
+    bench = Bench(line(1, "shuffle", {}), 1)
+    (worker,) = bench.alive.values()
+    for epoch, version in (1, 9), (2, 4), (1, 10):
+        worker.apply_assignment(replace(bench.assignment, epoch=epoch, version=version), bench.clock.now())
+    assert (worker.assignment.epoch, worker.assignment.version) == (2, 4)
+
+
+def test_heartbeats_are_quick_after_each_step_of_a_pause():
+    bench = Bench(line(1, "shuffle", {}), 1)
+    shell = WorkerShell(lambda assignment, survivors: bench.alive[bench.slots[0]], lambda now: None, 1.0)
+    shell.begin(bench.assignment)
+
+    def gaps_in(status):
+        shell.obey(Assign(bench.assign(bench.place, status)), shell.beat_at)
+        for _ in range(7):
+            shell.serve(shell.beat_at, idle=True)
+            yield round(shell.beat_at - shell.last_beat_at, 3)
+
+    for status in TopologyStatus.SAVING, TopologyStatus.KILLED:
+        assert list(gaps_in(status)) == [0.01, 0.02, 0.04, 0.08, 0.16, 0.2, 0.2]
+    assert set(gaps_in(TopologyStatus.INACTIVE)) == {1.0}

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from random import Random
 
+from kit.bench import Bench, placing
+from kit.parts import Numbers, Sink
+from rainband import TopologyBuilder
 from rainband.topology.tuples import Source
 from rainband.worker.flow.outbox import Outbox
 from rainband.worker.flow.receive_credit import ReceiveCredit
@@ -52,3 +55,17 @@ def test_a_task_that_leaves_grants_all_that_it_took() -> None:
     runner.used_credits = [line]
     runner.release_credit()
     assert (line.granted, line.used, runner.used_credits, run_queue.grants) == (5, False, [], [line])
+
+
+def test_a_sender_that_has_not_heard_of_a_move_gets_credit_for_forwarded_tuples():
+    builder = TopologyBuilder("moves", config={"topology.executor.receive.buffer.size": 2})
+    builder.set_spout("numbers", Numbers(20))
+    for name in "moving", "second", "third":
+        builder.set_bolt(name, Sink()).shuffle_grouping("numbers")
+    staying = {"second": 1, "third": 2}
+    bench = Bench.placed(builder, staying | {"moving": 1}, workers=3)
+    moved = bench.assign(placing(bench.topology, staying | {"moving": 2}))
+    for slot in bench.slots[1:]:
+        bench.alive[slot].apply_assignment(moved, bench.clock.now())
+    bench.run_drained(rounds=1000)
+    assert bench.total("numbers", "emitted") == 20

@@ -5,6 +5,7 @@ from random import Random
 
 import pytest
 
+from kit.bench import Bench
 from rainband import Bolt, LocalCluster, Spout, TopologyBuilder
 from rainband.worker.scheduling.locality import HERE, TOLERANCE, divide
 
@@ -83,3 +84,16 @@ def test_together_the_workers_give_each_task_its_share(seed):
         received = [got + rate * part for got, part in zip(received, parts, strict=True)]
     for got, share in zip(received, shares, strict=True):
         assert got <= (1 + TOLERANCE) * sum(rates.values()) * share / sum(shares) + 1e-6
+
+
+def test_local_or_shuffle_follows_tasks_that_swap_workers():
+    builder = TopologyBuilder("near")
+    builder.set_spout("rows", Paced([[1, 0]]))
+    builder.set_bolt("where", Where(), parallelism=2).local_or_shuffle_grouping("rows")
+    bench = Bench(builder.create_topology(), 2, place=[0, 0, 1])
+    bench.run(lambda: bench.total("where", "executed") > 0)
+    bench.apply([0, 1, 0])
+    bench.run(lambda: bench.total("where", "executed") > 10)
+    (far,) = bench.look()[1].tasks  # it has executed the inbox that moved with it
+    bench.run(lambda: bench.total("where", "executed") > 40)
+    assert bench.look()[1].tasks[0].executed == far.executed
