@@ -77,6 +77,16 @@ def test_no_row_crosses_while_the_task_here_keeps_up(spout):
     assert (emitted > 2000, sent_away(worker)) == (True, 0)
 
 
+@pytest.mark.parametrize(("runs_off_loop", "is_full_batch"), [(True, True), (False, False)])
+def test_a_blocking_source_reads_full_batches_although_the_inbox_is_full(runs_off_loop, is_full_batch):
+    bench, worker = start(SourceSpout(Endless(), outputs=["value"]))
+    run_passes(bench, worker, 1)
+    (task,) = worker.tracker.spouts.values()
+    task.full_at = task.emitter.begun + 16
+    task.reliable.runs_off_loop = runs_off_loop
+    assert (task.reliable.feed.room() == 1024) is is_full_batch
+
+
 def test_the_spouts_of_a_worker_share_the_room():
     bench, worker = start(Bursts(3), spouts=3)
     run_passes(bench, worker, 2)
