@@ -20,7 +20,9 @@ from rainband.cli.stopped_line import StoppedLine, retry_times_s
 from rainband.error_kinds import ErrorKind, kind_of, outage_kind_of
 from rainband.errors import ValueRefused
 from rainband.legacy_texts import outage_kind_in, with_code
+from rainband.metrics.retry_advice import for_dead_letters
 from rainband.records.heartbeats import ErrorRecord
+from rainband.records.statistics import ComponentStatistics, Statistics
 from rainband.streams import StreamBuilder
 from rainband.topology.retry_policy import RetryPolicy, check_options
 
@@ -211,12 +213,18 @@ def test_deploying_the_advised_line_ends_the_wait(cluster):
     assert "KeyError" not in cures(running)
 
 
-def test_many_dead_letters_bring_the_line_that_skips_their_retries(cluster):
+def test_advice_on_dead_letters_names_no_class(cluster):
     WORLD.fault = lambda n: n > 0 and TypeError("no price")
     running = cluster.submit(counted(max_retries=0))
     assert running.wait_drained(30).dead_letters == 11
     assert "waits_out" not in cures(running)
-    assert "gives_up_on=(TypeError,)" in cures(running)
+    assert "gives_up_on" not in cures(running)
+    assert not any(bolt.suggested_gives_up_on for bolt in running.statistics().components.values())
+
+
+def test_advice_on_dead_letters_names_only_the_statuses_that_an_older_worker_suggests():
+    bolt = ComponentStatistics("call", dead_letters=10, suggested_gives_up_on=('"NoSuchKey"', "404", "ValidationError"))
+    assert 'gives_up_on=("NoSuchKey", 404) on' in for_dead_letters(bolt, Statistics("job"))
 
 
 @pytest.mark.parametrize("error", [BrokenPipeError(), caused(RuntimeError(), ConnectionError()), ValueRefused("image")])

@@ -99,7 +99,7 @@ def test_following_the_advice_loses_no_good_row_in_an_outage(bad_row, outage, te
     assert advice.startswith(text)
     advised = re.findall(r"(gives_up_on|waits_out)=(\(.*?\))", advice)
     options = {name: eval(errors) for name, errors in advised}  # noqa: S307
-    assert list(options) == ["gives_up_on"]
+    assert list(options) == ([] if text.startswith("KeyError") else ["gives_up_on"])
     run(fault, outage, **options)
     assert sorted(WORLD.written) == [n for n in range(120) if n % 10 != 7]
 
@@ -121,9 +121,9 @@ def test_an_error_that_a_retry_has_cured_is_not_suggested():
     def fault(n):
         is_flaky = n in flaky
         flaky.discard(n)
-        return (is_flaky or n % 10 == 7) and KeyError("GBP")
+        return (is_flaky or n % 10 == 7) and refusal(404)
 
-    assert run(fault).startswith("KeyError: 'GBP'. See: ")
+    assert run(fault).startswith("HTTPStatusError: 404 from the service. See: ")
 
 
 def test_the_advice_quotes_the_details_of_a_grpc_error():
