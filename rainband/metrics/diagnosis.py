@@ -12,6 +12,7 @@ Keeping up, with spare capacity: `lines` is waiting for new rows 100 % of the ti
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec import structs
@@ -46,6 +47,7 @@ LAG_S = 10.0  # of rows that wait in a source: the topology does not keep up
 UNWRITTEN_S = 3.0  # that rows wait in a sink, beyond two checkpoint intervals: their results are late
 CHEAP_S = 0.0002  # per call: beside a longer one, it does not matter whether the tuple came from another worker
 UNEVEN = 10  # the slowest hundredth of calls, as a multiple of the usual one: then both are shown
+UNORDERED = "If the order does not matter, pass parallelism=2, which lets it scale."
 UNDIVIDED = "Its grouping or topology.max.task.parallelism rules out more tasks. Change that, or make it faster."
 
 
@@ -96,6 +98,9 @@ def _with_crossing(found: Diagnosis, statistics: Statistics, terms: Terms) -> Di
     """Add to the cure of full loops that more tasks of a spout would keep its tuples in their workers, if so."""
     if found.cause is Cause.HOT_KEY:  # its task is the limit, wherever the tuples come from
         return found
+    is_bolt = found.cause in (Cause.SLOW_BOLT, Cause.SLOW_SINK)
+    if is_bolt and statistics.components[found.component].latency.p50_s >= CHEAP_S:
+        return found
     places: dict[str, set[tuple[str, int]]] = {name: set() for name in statistics.components}
     for task in statistics.tasks:
         places[task.component].add((task.host, task.port))
@@ -104,9 +109,14 @@ def _with_crossing(found: Diagnosis, statistics: Statistics, terms: Terms) -> Di
         for bolt in known.shuffles_to if spout.kind == "spout" else ():
             workers = len(places[bolt])
             if spout.tasks < workers <= known.most_tasks and statistics.components[bolt].latency.p50_s < CHEAP_S:
+                if terms.find_refusal and terms.find_refusal(None, {name: workers}):
+                    continue
                 advice = f"If `{name}` can split its input, give it {workers} tasks to reduce traffic between workers"
-                command = f"rainband rebalance {statistics.name} -e {name}={workers}"
-                return structs.replace(found, cure=f"{advice} ({command}). {found.cure}")
+                advice += f" (rainband rebalance {statistics.name} -e {name}={workers})."
+                if not is_bolt:
+                    return structs.replace(found, cure=f"{advice} {found.cure}")
+                cure = re.sub(r": (rainband .*)", r" (\1).", found.cure)  # a full stop must not touch the command
+                return structs.replace(found, cure=f"{cure} {advice}")
     return found
 
 
@@ -251,7 +261,7 @@ def _slow_bolt(statistics: Statistics, name: str, loads: Sequence[WorkerLoad], t
     waiting = _waiting_for(statistics, name)
     text += f"; {listed(waiting)} {'is' if len(waiting) == 1 else 'are'} waiting for it." if waiting else "."
     sink = not any(edge.source == name for edge in statistics.edges)
-    cure = _cure(statistics, tasks, loads, terms.of(name))
+    cure = _cure(statistics, tasks, loads, terms)
     return Diagnosis(Cause.SLOW_SINK if sink else Cause.SLOW_BOLT, text, cure, name)
 
 
@@ -266,10 +276,9 @@ def _combining(known: ComponentTerms) -> str:
     return ". If it keeps a total, use a bolt from rainband.aggregates, which pre-aggregates"
 
 
-def _cure(
-    statistics: Statistics, tasks: Sequence[TaskStatistics], loads: Sequence[WorkerLoad], known: ComponentTerms
-) -> str:
+def _cure(statistics: Statistics, tasks: Sequence[TaskStatistics], loads: Sequence[WorkerLoad], terms: Terms) -> str:
     """How to let more calls of a component run at the same time."""
+    known = terms.of(tasks[0].component)
     concurrency = tasks[0].concurrency
     idle = [load.loop - load.cpu - load.starved for load in loads]
     is_io_bound = bool(idle) and sum(idle) / len(idle) >= WAITS
@@ -278,7 +287,7 @@ def _cure(
             first = f"Raise its max_in_flight, which is {concurrency}."
         else:
             first = "Its calls are I/O-bound: make them async." if is_io_bound else _full_machine(loads)
-        return f"{first} {_scale_in_order(statistics, known.in_order, needs_workers=not concurrency)}".lstrip()
+        return f"{first} {_scale_in_order(statistics, terms, known.in_order, needs_workers=not concurrency)}".lstrip()
     if concurrency > 1:
         return f"Raise its max_in_flight, which is {concurrency}{', or give it more tasks' if known.divides else ''}."
     if concurrency == 1:
@@ -290,13 +299,14 @@ def _cure(
         return f"Its calls are I/O-bound: make them async, or set blocking = True{more}."
     if not known.divides and len(tasks) <= statistics.workers_wanted:
         return _full_machine(loads) or UNDIVIDED
-    return _more_workers(statistics, loads, tasks[0].component, len(tasks), known.most_tasks)
+    return _more_workers(statistics, terms, loads, tasks[0].component, len(tasks))
 
 
-def _scale_in_order(statistics: Statistics, known: SourceTerms, needs_workers: bool) -> str:
+def _scale_in_order(statistics: Statistics, terms: Terms, known: SourceTerms, needs_workers: bool) -> str:
     """How to give a step more tasks without losing the order of its rows."""
     if not known.source:
-        return "It has one task to keep the order. Make it faster, or call it after key_by, which keeps it per key."
+        cure = "It has one task to keep the order. Make it faster, or call it after key_by, which keeps it per key."
+        return f"{cure} {UNORDERED}" if known.may_reorder else cure
     source = f"the source `{known.source}`, which has {known.tasks}"
     workers = statistics.workers_wanted
     if known.steps:
@@ -304,24 +314,33 @@ def _scale_in_order(statistics: Statistics, known: SourceTerms, needs_workers: b
         cure = f"For one task per task of {source}, pass {option}."
         if known.tasks == 1:
             cure += " Also raise the parallelism of that source, if it can split its input."
-        return f"`{known.steps[-1]}` has one task to keep the order. {cure}"
-    command = f"rainband rebalance {statistics.name}"
+        return f"`{known.steps[-1]}` has one task to keep the order. {cure} {UNORDERED}"
     if needs_workers and known.tasks > workers:
-        return f"Spread it over more workers: {command} -n {workers + 1}"
-    if needs_workers and known.tasks == workers:
-        command += f" -n {workers + 1}"
-    command += f" -e {known.source}={known.tasks + 1}"
-    return f"To keep the order, add tasks to {source}, if it can split its input: {command}"
+        return _with_rebalance("Spread it over more workers", statistics, terms, workers + 1, {})
+    more = workers + 1 if needs_workers and known.tasks == workers else None
+    advice = f"To keep the order, add tasks to {source}, if it can split its input"
+    return _with_rebalance(advice, statistics, terms, more, {known.source: known.tasks + 1})
 
 
-def _more_workers(statistics: Statistics, loads: Sequence[WorkerLoad], name: str, tasks: int, most_tasks: int) -> str:
+def _more_workers(statistics: Statistics, terms: Terms, loads: Sequence[WorkerLoad], name: str, tasks: int) -> str:
     if full := _full_machine(loads):
         return full
-    if tasks > statistics.workers_wanted:
-        return f"Spread it over more workers: rainband rebalance {statistics.name} -n {statistics.workers_wanted + 1}"
     more = statistics.workers_wanted + 1
-    executors = min(more, most_tasks)
-    return f"Give it more tasks and workers: rainband rebalance {statistics.name} -n {more} -e {name}={executors}"
+    if tasks >= more:
+        return _with_rebalance("Spread it over more workers", statistics, terms, more, {})
+    executors = min(more, terms.of(name).most_tasks)
+    return _with_rebalance("Give it more tasks and workers", statistics, terms, more, {name: executors})
+
+
+def _with_rebalance(
+    advice: str, statistics: Statistics, terms: Terms, workers: int | None, executors: Mapping[str, int]
+) -> str:
+    """Add the command to the advice or, if Nimbus would refuse that, the reason."""
+    if terms.find_refusal and (refusal := terms.find_refusal(workers, executors)):
+        return sentence(f"{advice}. That is not possible yet: {refusal}")
+    options = [f"-n {workers}"] if workers else []
+    options += [f"-e {name}={count}" for name, count in executors.items()]
+    return f"{advice}: rainband rebalance {statistics.name} {' '.join(options)}"
 
 
 def _full_machine(loads: Sequence[WorkerLoad]) -> str:
@@ -340,10 +359,10 @@ def _few_workers(
     shares = listed([f"{percent(part)} of the time in `{name}`" for name, part in parts.items()])
     tasks = max(component.tasks for component in statistics.components.values())
     name = next(iter(parts))
-    cure = _more_workers(statistics, loads, name, max(tasks, len(statistics.components)), terms.of(name).most_tasks)
+    cure = _more_workers(statistics, terms, loads, name, max(tasks, len(statistics.components)))
     ordered = next(filter(None, [terms.of(busy).in_order for busy in parts]), None)
     if ordered is not None and ordered.source:
-        cure = _full_machine(loads) or _scale_in_order(statistics, ordered, needs_workers=True)
+        cure = _full_machine(loads) or _scale_in_order(statistics, terms, ordered, needs_workers=True)
     return Diagnosis(Cause.FEW_WORKERS, f"{full} saturated, and no single bolt is the cause: {shares}.", cure)
 
 

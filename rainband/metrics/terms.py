@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+
+FindRefusal = Callable[[int | None, Mapping[str, int]], str]
+"""Returns why Nimbus would refuse a rebalance to these workers and executors, or ''."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -17,6 +20,7 @@ class SourceTerms:
     source: str = ""
     tasks: int = 0
     steps: tuple[str, ...] = ()
+    may_reorder: bool = True  # False if it may pass early results to a sink, where more tasks are refused
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +51,7 @@ class Terms:
     times_out: bool = True
     has_state: bool = False
     checkpoint_interval_s: float = 1.0
+    find_refusal: FindRefusal | None = None
 
     def of(self, component: str) -> ComponentTerms:
         return self.components.get(component) or ComponentTerms()

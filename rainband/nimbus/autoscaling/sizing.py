@@ -16,6 +16,7 @@ from rainband.metrics.diagnosis import FULL, HOT_BUSY, listed, percent
 from rainband.nimbus.autoscaling.demand import Demand, busy_workers, demand_between, is_held_back
 from rainband.nimbus.deploys.rescaling import most_tasks
 from rainband.nimbus.reporting.event_log import count_of
+from rainband.nimbus.reporting.plan_traits import source_terms_of
 from rainband.records.statistics import Cause, Statistics
 from rainband.topology.following import feeds_order, is_single_for_order
 from rainband.topology.plan import ComponentPlan, Plan
@@ -99,6 +100,8 @@ def grown(plan: Plan, first: Statistics, now: Statistics, most: int) -> Resize |
             reason = f"`{name}` is {percent(min(1.0, busy / room))} busy, and cannot have more tasks"
             if is_single_for_order(plan, plan.components[name]):
                 reason += " without losing the order of its rows"
+                if (terms := source_terms_of(plan, plan.components[name])) and terms.may_reorder:
+                    reason += ". If that does not matter, pass parallelism=2"
             return Stay("undivided", reason)
         if demand.work[name] > room:  # the others will get no more rows than this one lets through
             demand = demand.part(room / demand.work[name])

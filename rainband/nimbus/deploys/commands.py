@@ -7,15 +7,15 @@ from dataclasses import replace
 from functools import partial
 
 from rainband.cluster.store import Put
-from rainband.errors import Refused, TopologyUnreadable
+from rainband.errors import RainbandError, Refused, TopologyUnreadable
 from rainband.nimbus.checkpointing import lineage
 from rainband.nimbus.checkpointing.savepoints import check_last
 from rainband.nimbus.deploys import admission, rescaling
 from rainband.nimbus.deploys.lifecycle import TopologyEvent
 from rainband.nimbus.deploys.transitions import Transitions
-from rainband.nimbus.entries import COUNTER, removal, unreadable
+from rainband.nimbus.entries import COUNTER, Reshape, TopologyEntry, removal, unreadable
 from rainband.nimbus.placement import assignments
-from rainband.nimbus.topologies import KnownTopologies
+from rainband.nimbus.topologies import KnownTopologies, KnownTopology
 from rainband.records.placement import TopologyStatus
 from rainband.records.requests import Activate, Deactivate, Done, GetLeftStaged, Kill, Rebalance, Response
 from rainband.records.statistics import RebalanceOutcome
@@ -27,7 +27,6 @@ class Commands:
     def __init__(self, topologies: KnownTopologies, transitions: Transitions) -> None:
         self._topologies = topologies
         self._registry = topologies.registry
-        self._capacity = topologies.capacity
         self._transitions = transitions
 
     def handlers(self) -> dict[type, Callable[..., Response]]:
@@ -74,18 +73,13 @@ class Commands:
             what = f"cannot rebalance {entry.name}: it has state that only {', '.join(away)} can send, which is down"
             raise Refused(what, "Start that supervisor first")
         new = replace(entry, plan=admission.apply_reshape(entry.plan, reshape, tasks))
-        if rescales := new.plan.tasks != entry.plan.tasks:
-            rescaling.check(entry.plan, new.plan, known.positions, self._topologies.last_checkpoint(entry))
-        if request.workers is not None or (rescales and entry.slots):
-            self._capacity.check(new, new.workers_wanted)
-        elif request.parallelism and entry.slots:
-            self._capacity.check(new, 0)
+        check_size(self._topologies, known, new, reshape)
         if statistics.rebalance_outcome is not RebalanceOutcome.OK:  # the client would take it for this one's
             statistics.scaling, statistics.rebalance_outcome = "", RebalanceOutcome.OK
         # Without this, the spouts would pause for nothing until all state has been copied to Nimbus.
         if entry.plan.has_state and self._topologies.stays_in_place(entry, new.plan):
             return Done(entry.topology_id, "no task has to move")
-        if rescales:
+        if new.plan.tasks != entry.plan.tasks:
             number = self._topologies.counter + 1
             entry = rescaling.with_successor(entry, new.plan, number, wall)
             self._transitions.begin(entry, TopologyEvent.REBALANCE, wait_s, now, Put(COUNTER, b"%d" % number))
@@ -108,3 +102,27 @@ class Commands:
                 )
         self._topologies.write(entry, assignments.with_new_status(new, self._topologies.epoch))
         return Done(entry.topology_id)
+
+
+def check_size(topologies: KnownTopologies, known: KnownTopology, new: TopologyEntry, reshape: Reshape) -> None:
+    """Raises Refused unless the topology can continue as `new`, and the cluster has room for that."""
+    entry = known.entry
+    if rescales := new.plan.tasks != entry.plan.tasks:
+        rescaling.check(entry.plan, new.plan, known.positions, topologies.last_checkpoint(entry))
+    if reshape.workers is not None or (rescales and entry.slots):
+        topologies.capacity.check(new, new.workers_wanted)
+    elif reshape.parallelism and entry.slots:
+        topologies.capacity.check(new, 0)
+
+
+def find_refusal(
+    topologies: KnownTopologies, known: KnownTopology, workers: int | None, parallelism: Mapping[str, int]
+) -> str:
+    """Return why a rebalance to this size would be refused, or ''."""
+    entry = known.entry
+    try:
+        reshape = admission.check_reshape(entry.plan, workers, parallelism)
+        check_size(topologies, known, replace(entry, plan=admission.apply_reshape(entry.plan, reshape)), reshape)
+    except RainbandError as refusal:
+        return refusal.message
+    return ""

@@ -6,7 +6,7 @@ from typing import Any, cast
 
 from rainband.config.options import DEFAULTS
 from rainband.groupings.specs import ALL, GLOBAL, SPREADING_KINDS
-from rainband.metrics.terms import ComponentTerms, SourceTerms, Terms
+from rainband.metrics.terms import ComponentTerms, FindRefusal, SourceTerms, Terms
 from rainband.nimbus.deploys.rescaling import keeps_keys_together, most_tasks
 from rainband.topology.following import components_above, is_single_for_order
 from rainband.topology.plan import ComponentPlan, Plan
@@ -14,7 +14,7 @@ from rainband.topology.plan import ComponentPlan, Plan
 BATCH_TIMEOUT = "topology.batch.timeout.ms"
 
 
-def terms_of(plan: Plan) -> Terms:
+def terms_of(plan: Plan, find_refusal: FindRefusal | None = None) -> Terms:
     """The terms of all its components, with the defaults of the settings that it does not have."""
     config: dict[str, Any] = {**DEFAULTS, **plan.config}
     shuffled: dict[str, list[str]] = {}
@@ -39,7 +39,7 @@ def terms_of(plan: Plan) -> Terms:
     }
     times_out = config["topology.enable.message.timeouts"] and not plan.has_state
     timeout_s, interval_s = config["topology.message.timeout.secs"], config["topology.checkpoint.interval.secs"]
-    return Terms(components, timeout_s, times_out, plan.has_state, interval_s)
+    return Terms(components, timeout_s, times_out, plan.has_state, interval_s, find_refusal)
 
 
 def source_terms_of(plan: Plan, step: ComponentPlan) -> SourceTerms | None:
@@ -50,7 +50,7 @@ def source_terms_of(plan: Plan, step: ComponentPlan) -> SourceTerms | None:
     bolts = [bolt for bolt in [*above, step] if bolt.kind != "spout" and not bolt.follows_source]
     spouts = [spout for spout in above if spout.kind == "spout"]
     if not spouts or not all(bolt.is_step and not bolt.stateful for bolt in bolts):
-        return SourceTerms()
+        return SourceTerms(may_reorder=any(plan.components[name].keyed_by for name in plan.downstream(step.id)))
     source = max(spouts, key=lambda spout: spout.tasks)
     return SourceTerms(source.id, source.tasks, tuple([bolt.id for bolt in bolts]))
 

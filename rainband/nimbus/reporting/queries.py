@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -14,6 +15,7 @@ from rainband.metrics.trends import LATELY_S
 from rainband.nimbus.checkpointing.backups import Backups
 from rainband.nimbus.checkpointing.lineage import suspect_tables
 from rainband.nimbus.checkpointing.manifests import Manifests
+from rainband.nimbus.deploys.commands import find_refusal
 from rainband.nimbus.deploys.lifecycle import Phase
 from rainband.nimbus.hosts.bad_hosts import avoided_hosts
 from rainband.nimbus.hosts.broken_links import broken_links, shared_addresses
@@ -124,6 +126,7 @@ class Queries:
             uptime_s=views.uptime_s(entry, wall),
             probe=known.prober.result,
             shortage=known.shortage,
+            find_refusal=partial(find_refusal, self._topologies, known),
         )
         if labels := entry.plan.labels:
             statistics = msgspec.structs.replace(statistics, labels=labels)

@@ -11,6 +11,7 @@ import msgspec
 from rainband.metrics.diagnosis import diagnose
 from rainband.metrics.standstill import standstill
 from rainband.metrics.sums import lasting, plus, without_histograms
+from rainband.metrics.terms import FindRefusal
 from rainband.metrics.trends import LATELY_S, Lately, trends_of
 from rainband.nimbus.deploys.rescaling import renumbered
 from rainband.nimbus.entries import TopologyEntry, TopologyRow
@@ -88,6 +89,7 @@ class TopologyStatistics:
         uptime_s: float,
         probe: Probe | None = None,
         shortage: str = "",
+        find_refusal: FindRefusal | None = None,
     ) -> Statistics:
         present = [self.reports.newest[slot] for slot in sorted(entry.slots) if self.reports.beat(slot) is not None]
         totals = self._totals()
@@ -140,7 +142,7 @@ class TopologyStatistics:
         found = with_tallies(found, summed([entry.row.tallies, self.tallies(entry, own)]), entry.plan)
         still = standstill(found.components) if found.status is TopologyStatus.ACTIVE and not found.drained else ""
         has_budget = entry.plan.config.get("topology.state.memory.mb") is not None
-        diagnosis = diagnose(found, has_budget, terms_of(entry.plan))
+        diagnosis = diagnose(found, has_budget, terms_of(entry.plan, find_refusal))
         return msgspec.structs.replace(found, diagnosis=diagnosis, standstill=still)
 
     def tallies(self, entry: TopologyEntry, totals: Iterable[TaskCount] | None = None) -> dict[str, Tally]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from random import Random
 
 import pytest
@@ -22,8 +23,9 @@ from rainband.records.statistics import (
     TaskStatistics,
     WorkerLoad,
 )
+from rainband.streams import StreamBuilder
 from rainband.topology.builder import TopologyBuilder
-from rainband.topology.components import Bolt, Spout
+from rainband.topology.components import Bolt, ReliableSpout, Spout
 from rainband.topology.context import TopologyContext
 from rainband.topology.tuples import Tuple
 
@@ -204,20 +206,28 @@ def test_a_spout_that_shuffles_to_other_workers_is_told_to_run_in_each() -> None
     builder = TopologyBuilder("shop")
     builder.set_spout("rows", Broken())
     builder.set_bolt("parse", Step(0.0), parallelism=2).shuffle_grouping("rows")
-    terms = terms_of(builder.create_topology().plan)
+    builder.set_bolt("store", Step(0.0), parallelism=2).shuffle_grouping("parse")
+    plan = builder.create_topology().plan
 
-    def cure(spout_tasks, **first_task):
+    def cure(spout_tasks, slow="parse", call_s=0.0, refusal="", **first_task):
+        terms = terms_of(plan, lambda workers, executors: refusal)
         components = {
             "rows": ComponentStatistics("rows", kind="spout", tasks=spout_tasks, blocked=0.9),
             "parse": ComponentStatistics("parse", kind="bolt", tasks=2, executed_per_s=100),
+            "store": ComponentStatistics("store", kind="bolt", tasks=2, latency=Latency(p50_s=call_s)),
         }
-        tasks = TaskStatistics(1, "parse", "h", 1, busy=0.9, **first_task), TaskStatistics(2, "parse", "h", 2, busy=0.9)
+        tasks = TaskStatistics(1, slow, "h", 1, busy=0.9, **first_task), TaskStatistics(2, slow, "h", 2, busy=0.9)
+        if slow != "parse":
+            tasks += TaskStatistics(3, "parse", "h", 1), TaskStatistics(4, "parse", "h", 2)
         loads = (WorkerLoad("h", 1, loop=0.9, cpu=0.9),)
         seen = Statistics("shop", window_s=5.0, components=components, tasks=tasks, worker_loads=loads)
         return diagnose(seen, terms=terms).cure
 
     assert "2 tasks to reduce traffic between workers (rainband rebalance shop -e rows=2)" in cure(1)
+    assert cure(1).startswith("Spread it over more workers (rainband rebalance shop -n 1). If `rows`")
     assert "rows=2" not in cure(2)
+    assert "rows=2" not in cure(1, slow="store", call_s=0.05)
+    assert cure(1, refusal="no slot") == "Spread it over more workers. That is not possible yet: no slot."
     assert cure(1, executed_per_s=100, hot_keys={"bot": 0.9}).startswith("More tasks will not help.")
 
 
@@ -284,3 +294,36 @@ def test_a_topology_does_not_keep_up_while_any_source_has_a_backlog():
     diagnosis = diagnose(Statistics("shop", window_s=5.0, components=components))
     assert diagnosis.text.startswith("The source is the limit")
     assert diagnosis.cure == "But 5,000 rows are waiting in the source of `orders`."
+
+
+class Numbers(ReliableSpout):
+    outputs = ("n",)
+    number = 0
+
+    def next_tuple(self):
+        self.emit([self.number], message_id=self.number)
+        self.number += 1
+
+    def position(self):
+        return self.number
+
+    def seek(self, position):
+        self.number = position
+
+
+async def look_up(row):
+    await asyncio.sleep(0.5)
+    return 0
+
+
+@pytest.mark.slow
+def test_the_advice_names_no_rebalance_that_nimbus_refuses() -> None:
+    builder = StreamBuilder("shop")
+    builder.source(Numbers(), name="rows").map(look_up, parallelism="source", max_in_flight=2).key_by(int).first()
+    with LocalCluster(virtual_clock=True) as cluster:
+        running = cluster.submit(builder.create_topology())
+        cluster.advance(6)
+        cure = running.statistics().diagnosis.cure
+        cluster.close(timeout_s=0)
+    assert "That is not possible yet: rows cannot have 2 tasks: its position()" in cure
+    assert "rebalance" not in cure

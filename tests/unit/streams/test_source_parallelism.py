@@ -282,7 +282,7 @@ def cure_for(plan, name):
 def test_health_names_the_option_and_the_tasks_of_the_source():
     assert cure_for(job(3, parallelism=None).plan, "parse") == (
         "`parse` has one task to keep the order. For one task per task of the source `p`, which has 3, pass "
-        'parallelism="source" to `parse`.'
+        'parallelism="source" to `parse`. If the order does not matter, pass parallelism=2, which lets it scale.'
     )
     assert "raise the parallelism of that source" in cure_for(job(1, parallelism=None).plan, "parse")
     assert "to `parse` and `check`." in cure_for(job(2, parallelism=None, other_tasks=2).plan, "check")
@@ -292,6 +292,7 @@ def test_health_names_the_option_and_the_tasks_of_the_source():
 def test_health_does_not_offer_the_option_after_state():
     plan = plan_with(lambda rows: rows.key_by("key").count().map(check, rate=5).key_by("key").debounce(1))
     assert "after key_by" in cure_for(plan, "check")
+    assert "parallelism=2" in cure_for(plan, "check")
 
 
 def test_health_blames_the_retries_for_a_held_source():
