@@ -63,7 +63,7 @@ def headline(now: Statistics, width: int) -> list[Text]:
 
     workers = f"{now.workers_running} of {now.workers_wanted} workers"
     status = f"{status_text(now)}  {workers}  up {format_duration(now.uptime_s)}"
-    verdict = str(now.health.verdict), BAD if now.health.findings else ""
+    verdict = str(now.health.verdict), "" if now.health.verdict == "healthy" else BAD
     lines = [Text.assemble((now.name, "bold"), "  ", (status, QUIET), "  ", verdict)]
     wrong = [found.text for found in now.health.findings[:1] if found.text != now.diagnosis.text]
     lines += [Text(line, BAD) for text in wrong for line in textwrap.wrap(plain(text), width)]

@@ -28,6 +28,7 @@ from rainband.metrics.diagnosis import (
 from rainband.metrics.new_errors import Deploy
 from rainband.metrics.proofs import degraded, failing
 from rainband.metrics.proofs import rows as rows
+from rainband.metrics.releases import find_mixed_releases
 from rainband.metrics.terms import USUAL_TERMS, Terms
 from rainband.metrics.trends import MANY_ROWS, STUCK_S, Lately, Trend
 from rainband.records.health import Finding, Health, Verdict, see, text_of
@@ -94,8 +95,9 @@ def with_health(
             findings.append(found)
     findings = findings or ([] if now.drained else list(proofs.of_backlog(now, lately)))
     findings += unsaved
+    notes = find_mixed_releases(now)
     if not findings:
-        return now
+        return msgspec.structs.replace(now, health=Health(findings=tuple(notes))) if notes else now
     findings = list(blame_deploy(sorted(findings, key=rank), now, lately, has_state))
     worst, diagnosis = findings[0], now.diagnosis
     as_worst = worst.text, worst.hint or worst.cure, worst.component
@@ -107,7 +109,7 @@ def with_health(
             diagnosis = Diagnosis.of(Cause.FAILING, *as_worst)
         elif diagnosis.cause is Cause.SLOW_SOURCE and now.components[diagnosis.component].busy < FULL:
             diagnosis = Diagnosis.of(Cause.DEGRADED, *as_worst)
-    return msgspec.structs.replace(now, health=Health(worst.verdict, tuple(findings)), diagnosis=diagnosis)
+    return msgspec.structs.replace(now, health=Health(worst.verdict, (*findings, *notes)), diagnosis=diagnosis)
 
 
 def rank(finding: Finding) -> tuple[bool, bool, bool, float]:

@@ -44,7 +44,7 @@ class Finding(Record, frozen=True):
     """One reason why a topology is not healthy."""
 
     verdict: Verdict
-    """How severe it is."""
+    """How severe it is. It is HEALTHY for "mixed_releases", which is only a warning."""
     kind: str
     """The kind of problem, for programs, such as "growing_lag"."""
     text: str

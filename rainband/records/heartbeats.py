@@ -101,6 +101,8 @@ class EventClock(Record, frozen=True):
     """Whether `held_by` names a partition, or None from workers before 0.6.0."""
     awaited_spouts: tuple[str, ...] = ()
     """While a bolt waits for its side inputs, their spouts that have not caught up."""
+    awaited_schedules: tuple[str, ...] = ()
+    """While a bolt waits for its side inputs, the schedules that feed them."""
 
 
 class StateSize(Record, frozen=True):
@@ -309,6 +311,7 @@ class WorkerHeartbeat(Record, frozen=True):
     fruitless_crashes: int = 0  # how many of the last `failures` came before any row was known to be completed
     hung_in: str = ""  # the component that did not load in time, if that was the last of the `failures`
     no_reuse_until: float = 0.0  # sent with `ended_generation`, for the field of the same name in the assignment
+    release: str = ""  # of rainband, from 0.9.0 on
 
 
 class DiskSpace(Record, frozen=True):

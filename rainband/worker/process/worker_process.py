@@ -31,7 +31,7 @@ from typing import NoReturn
 
 import msgspec
 
-from rainband.build import compiled
+from rainband.build import VERSION, compiled
 from rainband.checkpoints.assignments import needed_files
 from rainband.checkpoints.files import StateFiles
 from rainband.checkpoints.storage import HostStateFiles, RemoteStateFiles
@@ -521,6 +521,7 @@ class WorkerProcess:
             cpu_s=times.user + times.system,
             starved_s=_starved_s(),
             compiled=self.compiled,
+            release=VERSION,
         )
         self.is_heard = self.supervisor_link.send(HeartbeatMessage(beat))
         if not self.is_heard:
