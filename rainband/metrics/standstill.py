@@ -28,6 +28,12 @@ def explanation(components: Mapping[str, ComponentStatistics], name: str) -> str
         spout = live_table(components, origin)
         text = f"`{origin}` has waited {still_s:.0f} s for `{spout or spouts[0]}` to catch up."
         return f"{text} {catch_up_advice(spout)}" if spout else text
+    if schedules := clock_of(components, origin).awaited_schedules:
+        schedule = schedules[0]
+        text = f"Rows in `{origin}` have waited {still_s:.0f} s for a side input from the schedule `{schedule}`."
+        if schedule in components and components[schedule].emitted:
+            return f"{text} Its runs have given no value yet. If they fail, set waits_out on the step that loads it."
+        return f"{text} To also run it when the topology starts, pass at_start=True to its ScheduleSpout."
     why = reason(components, origin)
     return f"The watermark has been stuck for {still_s:.0f} s, so no window can close: {why}."
 

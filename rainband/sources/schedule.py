@@ -12,10 +12,11 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 from rainband import UsageError, Wakeup
 from rainband.durations import Seconds, in_seconds
 from rainband.extras import missing_extra
-from rainband.sources.contract import Reader, Source, SourceContext
+from rainband.sources.contract import Reader, Source
 from rainband.sources.spout import Model, SourceSpout
 
 MICROSECONDS = 10**6
+STARTED = "started"
 
 
 class ScheduleSpout(SourceSpout[Model]):
@@ -27,6 +28,9 @@ class ScheduleSpout(SourceSpout[Model]):
 
     In a stateful topology, each time is emitted exactly once. If several have passed while the topology was not
     running, `missed` says whether "all" are emitted, or only the "last". A new or changed schedule starts now.
+
+    With `at_start`, it also emits the current time once, when the spout or this option is new. Later restarts and
+    deploys do not repeat that.
     """
 
     idle_s: Seconds = 1.0  # so that its own watermark follows the clock between two times
@@ -39,13 +43,16 @@ class ScheduleSpout(SourceSpout[Model]):
         every_s: Seconds | None = None,
         zone: str | tzinfo = "UTC",
         missed: Literal["all", "last"] = "all",
+        at_start: bool = False,
         of: type[Model] | None = None,
     ) -> None:
+        if type(at_start) is not bool:
+            raise UsageError(f"ScheduleSpout: at_start is {at_start!r:.80}", "Pass True or False")
         if missed not in ("all", "last"):
             raise UsageError(f"ScheduleSpout: missed is {missed!r:.80}", 'Pass "all" or "last"')
         timetable = Timetable(cron, in_seconds(every_s), str(zone))
         timetable.check()
-        super().__init__(ScheduleSource(timetable, missed == "last"), outputs=["at"], of=of, event_time="at")
+        super().__init__(ScheduleSource(timetable, missed == "last", at_start), outputs=["at"], of=of, event_time="at")
 
 
 @dataclass(frozen=True)
@@ -108,7 +115,10 @@ class Timetable:
 
 
 class ScheduleSource(Source):
-    def __init__(self, timetable: Timetable, skips_missed: bool) -> None:
+    at_start = False  # for the pickles of 0.8.0
+
+    def __init__(self, timetable: Timetable, skips_missed: bool, at_start: bool) -> None:
+        self.at_start = at_start
         self.timetable = timetable
         self.skips_missed = skips_missed
 
@@ -119,39 +129,44 @@ class ScheduleSource(Source):
         self.ends = True
 
     def open(self, partition: str, position: Any) -> Reader:
-        schedule, done = position or ("", -inf)
+        schedule, done, *marks = position or ("", -inf)
         if schedule != self.timetable.describe():  # its earlier times were not scheduled, so they were not missed
             done = max(done, self.context.wall())
-        reader = ScheduleReader(self.timetable, self.context, done, self.skips_missed)
-        reader.ended = self.ends
-        return reader
+        return ScheduleReader(self, done, has_started=STARTED in marks)
 
 
 class ScheduleReader(Reader):
-    """Its position is the schedule, and the time up to which that is `done`."""
+    """Its position is the schedule, the time up to which that is `done`, and STARTED after the row of `at_start`."""
 
-    def __init__(self, timetable: Timetable, context: SourceContext, done: float, skips_missed: bool) -> None:
-        self.timetable = timetable
-        self.context = context
-        self.skips_missed = skips_missed
+    def __init__(self, source: ScheduleSource, done: float, has_started: bool) -> None:
+        self.source = source
+        self.timetable = source.timetable
+        self.context = source.context
+        self.owes_start = source.at_start and not has_started
         self.move_past(done)
 
     def move_past(self, done: float) -> None:
-        self.position = (self.timetable.describe(), done)
-        self.next_time = self.timetable.find_next(done)
+        marks = [STARTED] if self.source.at_start and not self.owes_start else []
+        self.position = (self.timetable.describe(), done, *marks)
+        self.next_time = inf if self.source.ends else self.timetable.find_next(done)
+        self.ended = self.source.ends and not self.owes_start
 
     def read(self, limit: int) -> list[tuple[datetime]]:
         wall = self.context.wall()
-        if self.skips_missed and self.next_time <= wall:
+        if self.source.skips_missed and self.next_time <= wall:
             self.next_time = self.timetable.find_last(self.next_time, wall)
         rows: list[tuple[datetime]] = []
         while self.next_time <= wall and len(rows) < limit:
             rows.append((datetime.fromtimestamp(self.next_time, ZoneInfo(self.timetable.zone)),))
             self.move_past(self.next_time)
+        if self.owes_start and len(rows) < limit:  # after the missed times, to keep the event times in order
+            rows.append((datetime.fromtimestamp(wall, ZoneInfo(self.timetable.zone)),))
+            self.owes_start = False
+            self.move_past(self.position[1])
         return rows
 
     def wakeup(self) -> Wakeup:
         return Wakeup(at=self.context.now() + self.next_time - self.context.wall())
 
     def lag(self) -> int:
-        return int(self.next_time <= self.context.wall())
+        return int(self.owes_start or self.next_time <= self.context.wall())

@@ -1,5 +1,6 @@
 """`ScheduleSpout`."""
 
+import asyncio
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from zoneinfo import ZoneInfo
@@ -10,7 +11,7 @@ from kit.waiting import WRITTEN, Written, written
 from rainband import InvalidTopology, LocalCluster, State, StatefulBolt, TopologyBuilder, Tumbling, UsageError
 from rainband.sources import PushSource, ScheduleSpout
 from rainband.sources.schedule import ScheduleReader, Timetable
-from rainband.streams import StreamBuilder
+from rainband.streams import Latest, StreamBuilder
 
 SLOW = pytest.mark.slow
 BERLIN = ZoneInfo("Europe/Berlin")
@@ -171,3 +172,57 @@ def test_a_window_of_a_schedule_alone_closes_without_the_next_time(cluster):
 def test_mistakes(options, problem):
     with pytest.raises(UsageError, match=problem):
         ScheduleSpout(**options)
+
+
+@SLOW
+def test_at_start_emits_only_when_the_spout_or_the_option_is_new(cluster):
+    counts = []
+    for every_s, at_start in [(3600, True), (3600, True), (7200, True), (7200, False), (7200, True)]:
+        cluster.submit(job(ScheduleSpout(every_s=every_s, at_start=at_start)), replace=bool(counts))
+        cluster.advance(2)
+        cluster.kill_worker()
+        cluster.advance(3)
+        counts.append(len(times()))
+    assert counts == [1, 1, 1, 1, 2]
+
+
+def test_at_start_is_a_boolean_and_its_row_precedes_the_end_of_a_bounded_run(cluster):
+    with pytest.raises(UsageError, match="True or False"):
+        ScheduleSpout(every_s=1, at_start="no")
+    spout = ScheduleSpout(every_s=3600, at_start=True)
+    spout._SourceSpout__source.stop_at_end()
+    cluster.submit(job(spout)).wait_drained(10)
+    assert len(times()) == 1
+
+
+def priced(at_start, joins=False, load=lambda row: [2]):
+    builder = StreamBuilder("job", {"topology.spout.wait.ms": 500})
+    rates = builder.source(ScheduleSpout(every_s=3600, at_start=at_start), name="hourly").flat_map(load)
+    orders = builder.source([10])
+    if joins:
+        prices = orders.key_by(bool).latest_join(rates.key_by(bool)).map(lambda pair: pair.left * pair.right)
+    else:
+        prices = orders.map(lambda cents, rate: cents * rate, side=Latest(rates))
+    prices.to("written", Written())
+    return builder.create_topology()
+
+
+async def load_slowly(row):
+    await asyncio.sleep(2)
+    return [2]
+
+
+@pytest.mark.parametrize("joins", [False, True])
+def test_at_start_serves_the_first_rows(cluster, joins):
+    cluster.submit(priced(True, joins, load_slowly)).wait_until(lambda _: written(), 10)
+    assert written() == [(20,)]
+
+
+@SLOW
+@pytest.mark.parametrize(("at_start", "advice"), [(False, "at_start=True"), (True, "waits_out")])
+def test_health_names_the_schedule_that_rows_wait_for(cluster, at_start, advice):
+    running = cluster.submit(priced(at_start, load=lambda row: []))
+    cluster.advance(65)
+    (finding,) = running.statistics().health.findings
+    assert "the schedule `hourly`" in finding.text
+    assert advice in finding.text
