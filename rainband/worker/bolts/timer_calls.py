@@ -8,12 +8,14 @@ from itertools import islice
 from typing import Any, Final
 
 from rainband.acker.tree import Tree
-from rainband.errors import Refused
+from rainband.error_kinds import kind_of
+from rainband.errors import Refused, RetryLater
 from rainband.state.rows import ABSENT
 from rainband.state.timers import OtherTimers
 from rainband.watermarks.progress import BEGINNING, END
 from rainband.worker.bolts.event_time import EventTime, FiredTimer
 from rainband.worker.bolts.transaction import Transaction
+from rainband.worker.failures.early_retries import SERVICE_ERRORS, EarlyRetries
 from rainband.worker.failures.retries import FailedWork
 from rainband.worker.letters.letter import Letter
 from rainband.worker.tasks.other_timers import GivenUp
@@ -33,6 +35,8 @@ class TimerCalls:
         self.transaction = transaction
         self.ends_with_input = ends_with_input
         self.unemitted: Iterator[Any] = iter(())  # the records whose early results a restart may have lost
+        self.on_interval: Any = getattr(self.state.operator, "on_interval", None)
+        self.early_retries = EarlyRetries(transaction.retry_queue.policy, self.state.scope._early_retries)
 
     def begin(self, timer: FiredTimer, again: FailedWork | None) -> bool:
         """Returns False if the timer has waited behind a retry that has moved or cancelled it."""
@@ -94,27 +98,44 @@ class TimerCalls:
             self.unemitted = self.state.timers.rows.pairs()
 
     def emit_early_results(self) -> None:
-        """Call the operator's `on_interval` for each record that has changed since the last time."""
-        scope, call, operator = self.state.scope, self.call, self.state.operator
+        """Call the operator's `on_interval` for each record that has changed, or whose retry is due."""
+        scope, call = self.state.scope, self.call
         scope.changed.update(islice(self.unemitted, EARLY_FROM_DISK if self.state.timers.rows.is_cache else None))
-        # Sorted, because the order of a set differs from run to run.
-        changed = sorted(scope.changed, key=repr)
+        retries = self.early_retries
+        now = self.task.run_queue.now
+        due = retries.list_due(scope.changed, now)
         # Clear it first, because the calls below may change records again.
         scope.changed.clear()
-        if not changed or operator is None or self.time.timer_trees is None:
+        if not due or self.time.timer_trees is None:
             return
         tree = self.time.begin_tree()
-        for key, record in changed:
+        for key, record in due:
+            if retries.paused_until and retries.defer_if_paused((key, record), now):
+                continue
             call.begin(key, self.time.input_watermark)
             call.enter(record)
             try:
-                operator.on_interval(record)
+                self.on_interval(record)
                 call.commit()
+                if retries.waiting:
+                    retries.waiting.pop((key, record), None)
             except BaseException as error:
                 self.transaction.abort()
-                self.task.report_error(error, None)
+                self.retry_early_result(key, record, error)
             self.transaction.emitter.send(tree)
         self.task.run_queue.release(tree)
+
+    def retry_early_result(self, key: object, record: object, error: BaseException) -> None:
+        queue = self.transaction.retry_queue
+        kind = kind_of(error, queue.policy.gives_up_on, queue.policy.waits_out)
+        wait = RetryLater.of(error, self.task.limiter.wall())
+        if wait is not None and wait.is_implied and queue.every_try_counts:
+            wait = None
+        self.early_retries.note_failure((key, record), kind, wait, self.task.run_queue.now)
+        if wait is None and kind not in SERVICE_ERRORS:
+            self.task.report_error(error, None)
+        elif wait is None or not wait.is_planned:  # the test kit must not raise what a retry can cure
+            self.transaction.retries.report_failed_try(error, None, is_first=True, is_last=False)
 
     def give_up(self, timer: FiredTimer, reason: str, retries: int) -> None:
         """The letter of a timer has its key as values, and the state of its key or window."""
