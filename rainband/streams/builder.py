@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import AsyncIterable, Callable, Iterable, Mapping, Sequence
 from copy import copy
 from dataclasses import replace
@@ -26,6 +27,7 @@ from rainband.formats import Fields
 from rainband.sinks import PrintSink
 from rainband.sources import IterableSpout, PushSource, SourceSpout
 from rainband.streams.assembly import Assembly, inlet_of
+from rainband.streams.attributes import warnings_of_attributes
 from rainband.streams.converting import ModelConverter
 from rainband.streams.early import check_early_results
 from rainband.streams.elements import fields_of
@@ -43,6 +45,7 @@ from rainband.streams.traits import MAPS
 from rainband.streams.writing import automatic_name, is_same_destination
 from rainband.topology.row_times import takes_row
 
+log = logging.getLogger("rainband.topology")
 T = TypeVar("T")
 Dated = str | EventTime | Callable[[T], object] | None
 BUFFER = "topology.executor.receive.buffer.size"
@@ -364,7 +367,8 @@ class StreamBuilder(TopologyBuilder):
         ordering = Ordering(steps, feeding_state(components))
         assembly = Assembly(steps, fields, subscribed, ordering, self.spout_names())
         bolts = list(assembly.bolts())
-        single_tasks = check_early_results(ordering.readers, assembly.stage_of, components)
+        single_tasks, warnings = check_early_results(ordering.readers, assembly.stage_of, components)
+        warnings += warnings_of_attributes(steps)
         components = [with_split_off(one, assembly) for one in components] if assembly.split_off else components
         spouts = {one.id: one.snapshot.original for one in components if one.kind == "spout"}
         reading = {one.id: [(each.source, each.stream) for each in one.subscriptions] for one in components}
@@ -376,6 +380,9 @@ class StreamBuilder(TopologyBuilder):
         builder = TopologyBuilder(self._name, {**room, **self._config})
         builder._warnings_given, builder._earlier_forms = self._warnings_given, self._earlier_forms
         builder._components += components
+        for warning in warnings:
+            builder.warn(warning)
+            log.warning("%s: %s", self._name, warning)
         by_name: dict[str, Any] = {made.name: made.bolt for made in bolts}
         for keyed, name in assembly.split_off.items():
             for warning in warnings_of_copies(by_name[keyed], by_name[name], name):
@@ -406,7 +413,8 @@ class StreamBuilder(TopologyBuilder):
                 else:
                     inputs.shuffle_grouping(component, stream=stream)
             added = replace(builder._components[-1], lacks_key=lacks_key)
-            added = replace(added, follows_source=follows_source, feeds_order=made.feeds_order)
+            feeds_order = made.feeds_order or made.name in single_tasks
+            added = replace(added, follows_source=follows_source, feeds_order=feeds_order)
             type_name = made.title or added.type_name
             builder._components[-1] = replace(added, site=made.site, type_name=type_name, keyed_by=made.keyed_by)
         return builder.create_topology()

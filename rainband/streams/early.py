@@ -11,6 +11,7 @@ from rainband.aggregates import Aggregate
 from rainband.joins.lookup import AsofJoinBolt
 from rainband.patterns import PatternBolt
 from rainband.streams.functions import field_read_by
+from rainband.streams.sides import SideSteps
 from rainband.streams.stages import Stage, has_state
 from rainband.streams.stateful import Aggregating, Lookup
 from rainband.streams.steps import Step, Write
@@ -38,28 +39,40 @@ def follow_results(step: Step, readers: Readers) -> list[Step]:
     return steps
 
 
-def check_early_results(readers: Readers, stage_of: Mapping[Step, Stage], components: Sequence[Any]) -> set[str]:
-    """Return the bolts that need a single task, so that no early result overtakes the final one.
+def check_early_results(
+    readers: Readers, stage_of: Mapping[Step, Stage], components: Sequence[Any]
+) -> tuple[set[str], list[str]]:
+    """Return the bolts that need a single task, so that no early result overtakes the final one, and any warnings.
 
-    Raises InvalidTopology if early results would be counted, or if a step has asked for another order.
+    Raises InvalidTopology if early results would be counted, or if a step has asked for another order. With `side=`,
+    that is only a warning, because earlier releases ran such jobs.
     """
     in_order: set[str] = set()
+    warnings: dict[str, str] = {}
+    main_readers = {step: [reader for reader in readers[step] if reader.method != "side"] for step in readers}
     for window in readers:
         if getattr(getattr(window, "bolt", None), "early_s", None) is None or isinstance(window, Write):
             continue
         steps = follow_results(window, readers)
         refuse_counting(steps, components)
+        main_steps = follow_results(window, main_readers)
         for step in steps:
             stage = stage_of.get(step)
-            if stage is None or has_state(stage.first) or stage.split_from is not None:
+            if stage is None or stage.split_from is not None:
                 continue
-            if any(map(is_keyed_sink, follow_results(step, readers))):
-                if stage.parallelism not in (None, 1) or not step.ordered:
-                    problem = f"in '{step.label}', an early result of '{window.label}' could arrive after the final one"
-                    fix = "Leave out its parallelism and ordered=False, or use map after key_by, which keeps the order"
-                    raise InvalidTopology(f"{problem}, and replace it in the sink ({step.site})", fix)
+            has_side = step in main_steps and isinstance(getattr(stage.first, "bolt", None), SideSteps)
+            if (has_state(stage.first) and not has_side) or not any(map(is_keyed_sink, follow_results(step, readers))):
+                continue
+            if stage.parallelism in (None, 1) and step.ordered:
                 in_order.add(stage.name)
-    return in_order
+                continue
+            problem = f"in '{step.label}', an early result of '{window.label}' could arrive after the final one"
+            problem += f", and replace it in the sink ({step.site})"
+            fix = "Leave out its parallelism and ordered=False"
+            if not has_side:
+                raise InvalidTopology(problem, f"{fix}, or use map after key_by, which keeps the order")
+            warnings.setdefault(stage.name, f"{problem}. {fix}")
+    return in_order - warnings.keys(), list(warnings.values())
 
 
 def is_keyed_sink(step: Step) -> bool:

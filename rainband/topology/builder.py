@@ -39,7 +39,7 @@ from rainband.topology.declared import Declaration, DeclaredComponent, EarlierFo
 from rainband.topology.graph import Topology, log, with_name
 from rainband.topology.limits import CallLimits, Cost, Rate
 from rainband.topology.plan import StreamPlan
-from rainband.topology.retry_policy import check_options
+from rainband.topology.retry_policy import check_options, pass_options
 from rainband.topology.slips import warnings_of_slips
 from rainband.topology.stateful import states_of
 from rainband.topology.validate import TICK, warnings_of_risks
@@ -203,6 +203,7 @@ class TopologyBuilder:
         rate: Rate | None = None,
         cost: Cost | None = None,
         ordered: bool = True,
+        call_timeout_s: Seconds | None = None,
     ) -> BoltDeclarer:
         """Add a copy of `bolt` under the name `component_id`, and return a BoltDeclarer to subscribe it to streams.
 
@@ -214,6 +215,8 @@ class TopologyBuilder:
 
         With `ordered=False`, results do not wait for an earlier row that is slow or being retried, even if a later bolt
         has state. It is not allowed for a sink or a bolt with keyed state.
+
+        `call_timeout_s` replaces the bolt's attribute of that name, and applies even if its class reads that.
 
         >>> builder = TopologyBuilder("words")
         >>> builder.set_spout("words", IterableSpout(["rain", "sun", "rain"], outputs=["word"]))
@@ -232,6 +235,11 @@ class TopologyBuilder:
                 raise InvalidTopology(what, "Call the service in a plain bolt. An EnrichBolt has a rate= of its own")
             bolt = copy(bolt)
             vars(bolt)["__limits__"] = limits
+        if call_timeout_s is not None and isinstance(bolt, Bolt):
+            timeout = {"call_timeout_s": in_seconds(call_timeout_s)}
+            check_options(f"bolt {component_id!r:.80}", timeout)
+            bolt = copy(bolt)
+            pass_options(bolt, timeout)
         config = _with_resources(f"bolt {component_id!r:.80}", config, cpu, memory_mb, resources)
         self._add(component_id, "bolt", Bolt, bolt, parallelism, tasks, config)
         self._components[-1] = replace(self._components[-1], ordered=ordered)

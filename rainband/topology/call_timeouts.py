@@ -23,16 +23,16 @@ def call_timeout_of(bolt: Any) -> float | None:
 
 def problems_of_call_timeout(bolt: Any) -> Iterator[str]:
     """Why the bolt cannot have its timeout, with the fix."""
-    value = call_option_of(bolt, CALL_TIMEOUT, with_properties=False)
+    value = call_option_of(bolt, CALL_TIMEOUT, to_validate=True)
     if value is None:
         return
     if fix := fix_for(CALL_TIMEOUT, value):
         yield f"{CALL_TIMEOUT} is {value!r:.40}: use {fix}"
-    elif not _has_async_calls(bolt):
+    elif not has_async_calls(bolt):
         yield f"it has {CALL_TIMEOUT}, but {NOT_ASYNC}. {NOT_ASYNC_FIX}"
 
 
-def _has_async_calls(bolt: Any) -> bool:
+def has_async_calls(bolt: Any) -> bool:
     functions = [getattr(bolt, name, None) for name in ("execute", "execute_batch", "write")]
     if hasattr(type(bolt), "_call_table"):
         table = bolt.table

@@ -5,6 +5,7 @@ from __future__ import annotations
 import dis
 import inspect
 from contextlib import suppress
+from itertools import pairwise
 from types import CodeType, FunctionType
 
 
@@ -32,6 +33,25 @@ def codes_of(functions: list[FunctionType]) -> list[CodeType]:
     for code in codes:
         codes += [inner for inner in code.co_consts if isinstance(inner, CodeType)]
     return codes
+
+
+def attributes_set_by(owner: object, callback: str, after_super: bool = False) -> set[str]:
+    """The attributes of `self` that a method sets, or the methods that it calls.
+
+    With `after_super`, only those that follow its call of the same method of its base class.
+    """
+    codes = [method.__code__ for method in methods_of(owner)]
+    called = [code for code in codes if code.co_name == callback]
+    names = set()
+    for code in called:  # which grows
+        is_counted = not (after_super and callback in code.co_names)
+        for load, access in pairwise(dis.get_instructions(code)):
+            is_counted = is_counted or load.argval == callback
+            if is_counted and "LOAD_" in load.opname and load.argrepr.split(", ")[-1] == "self":
+                if access.opname == "STORE_ATTR":
+                    names.add(access.argval)
+                called += [other for other in codes if other.co_name == access.argval and other not in called]
+    return names
 
 
 def reads_attribute(owner: object, name: str) -> bool:

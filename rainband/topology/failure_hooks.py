@@ -82,7 +82,7 @@ def failure_hooks(bolt: Any) -> tuple[Hook, ...]:
 
 def lacks_hook(bolt: object) -> bool:
     """Whether the bolt lists errors in `after_failure_on`, but has no hook to run."""
-    return isinstance(call_option_of(bolt, ERRORS, with_properties=False), tuple) and not failure_hooks(bolt)
+    return isinstance(call_option_of(bolt, ERRORS, to_validate=True), tuple) and not failure_hooks(bolt)
 
 
 def has_failure_hooks(bolt: object) -> bool:

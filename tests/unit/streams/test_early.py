@@ -3,23 +3,27 @@
 import asyncio
 import operator
 from dataclasses import dataclass
+from types import SimpleNamespace
 
 import pytest
 
-from rainband import InvalidTopology, Last, LocalCluster, Sessions, Sink, Sliding, Tumbling
+from rainband import InvalidTopology, Last, LocalCluster, RetryLater, Sessions, Sink, Sliding, Tumbling
 from rainband.aggregates import Count
 from rainband.sources import PushSource
-from rainband.streams import StreamBuilder, WindowUpdate, run_stream
+from rainband.streams import Latest, StreamBuilder, WindowUpdate, run_stream
+from rainband.worker.tasks.local_task import LocalBolt
 
 SLOW = pytest.mark.slow
 SEEN = []
 TABLE = {}
+ERRORS = {}
 
 
 @pytest.fixture
 def cluster():
     SEEN.clear()
     TABLE.clear()
+    ERRORS.clear()
     with LocalCluster(virtual_clock=True) as cluster:
         yield cluster
         cluster.close(timeout_s=0)
@@ -183,3 +187,92 @@ def test_a_function_counts_as_the_filter_if_it_only_reads_is_final():
     results.filter(lambda update: not update.is_final).key_by("key").max("value")
     with pytest.raises(InvalidTopology, match="would count each early result"):
         results.builder.create_topology()
+
+
+def label(result):
+    SEEN.append(result)
+    if result.key in ERRORS and not result.is_final:
+        raise ERRORS[result.key]
+    return result
+
+
+def reconnect(error):
+    ERRORS.clear()
+
+
+def labelled(source, kind=None, **options):
+    counts = windows_of(source, kind or Tumbling(100)).count()
+    counts.map(label, **options).write(Upserts())
+    return counts.builder.create_topology()
+
+
+@SLOW
+@pytest.mark.parametrize("kind", [Tumbling(100), Sliding(100, every_s=50)])
+@pytest.mark.parametrize("error", [ConnectionError(), KeyError(), RetryLater(2)])
+def test_an_early_result_that_fails_is_retried_until_it_succeeds(cluster, kind, error):
+    source = PushSource(event_time="at")
+    running = cluster.submit(labelled(source, kind))
+    ERRORS["tea"] = error
+    sell(cluster, source, 1, 5)
+    assert running.errors()
+    ERRORS.clear()
+    cluster.advance(5)
+    assert TABLE["tea", 0] == (1, False)
+    SEEN.clear()
+    cluster.advance(3)
+    assert not SEEN
+
+
+@SLOW
+@pytest.mark.parametrize("kind", [Tumbling(100), Sliding(100, every_s=50)])
+def test_no_retry_follows_the_final_result(cluster, kind):
+    source = PushSource(event_time="at")
+    cluster.submit(labelled(source, kind))
+    ERRORS["tea"] = KeyError()
+    sell(cluster, source, 1, 5)
+    sell(cluster, source, 200, 5, item="jam")
+    ERRORS.clear()
+    cluster.advance(8)
+    assert TABLE["tea", 0] == (1, True)
+
+
+@pytest.mark.parametrize(
+    ("error", "options", "calls"),
+    [
+        (KeyError(), {"gives_up_on": (KeyError,)}, 1),
+        (KeyError(), {"after_failure": reconnect}, 2),
+        (RetryLater(9), {}, 1),
+    ],
+)
+def test_early_results_follow_the_options_and_rate_limits_of_their_step(cluster, error, options, calls):
+    source = PushSource(event_time="at")
+    cluster.submit(labelled(source, **options))
+    ERRORS["tea"] = error
+    sell(cluster, source, 1, 5)
+    cluster.advance(3)
+    assert len(SEEN) == calls
+
+
+@pytest.mark.parametrize(("status", "calls"), [("REPLACING", 0), ("REBALANCING", 0), ("INACTIVE", 1), ("KILLED", 1)])
+def test_a_deploy_gets_no_early_results_to_wait_for(status, calls):
+    ticks = []
+    bolt = SimpleNamespace(tick_s=1, tick_due=0, opened=True, has_early_results=True, tick=lambda: ticks.append(1))
+    LocalBolt.tick_if_due(bolt, 1.0, status)
+    assert len(ticks) == calls
+
+
+def with_side(as_side=False, **options):
+    counts = windows_of([], Tumbling(10), parallelism=3).count()
+    rates = counts.builder.source([1.1])
+    main, side = (rates, counts) if as_side else (counts, rates)
+    main.map(lambda row, latest: row, side=Latest(side), name="convert", **options).write(Upserts())
+    topology = counts.builder.create_topology()
+    step = topology.plan.components["convert"]
+    return step.tasks, step.feeds_order, sum("after the final one" in warning for warning in topology.warnings)
+
+
+def test_a_step_with_a_side_input_keeps_early_results_in_order_or_warns():
+    assert with_side() == (1, True, 0)
+    assert with_side(parallelism=2) == (2, False, 1)
+    assert with_side(ordered=False) == (3, False, 1)
+    assert with_side(as_side=True) == (3, False, 0)

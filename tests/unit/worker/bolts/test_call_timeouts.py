@@ -10,6 +10,7 @@ import pytest
 from kit.timed_rows import CONFIG, timed_cluster
 from rainband import Bolt, InvalidTopology, Sink, State, StatefulBolt
 from rainband.streams import Latest, StreamBuilder
+from rainband.tables import EnrichBolt
 
 SERVER = SimpleNamespace()
 
@@ -217,3 +218,116 @@ def test_a_class_may_use_the_name_for_something_else(cluster, bolt):
     running = cluster.submit(job(lambda rows: rows.key_by(int).to("older", bolt), rows=1))
     running.wait_drained(30)
     assert not running.errors()
+
+
+class Logs(Ask):
+    call_timeout_s = 1
+
+    def prepare(self, context):
+        print(self.call_timeout_s)
+
+
+class WithProperty(Ask):
+    @property
+    def call_timeout_s(self):
+        return self.seconds
+
+    def prepare(self, context):
+        self.seconds = 1000
+
+
+class SetsLate(Ask):
+    def prepare(self, context):
+        self.connect()
+
+    def connect(self):
+        self.call_timeout_s = 1
+        self.client = SimpleNamespace()
+        self.client.max_retries = 3
+
+
+class Caller:
+    call_timeout_s = 1
+
+    async def __call__(self, n):
+        return await ask(n)
+
+
+IGNORED = {
+    "read": (Logs, lambda rows, bolt, **timeout: rows.to("ask", bolt, **timeout)),
+    "property": (WithProperty, lambda rows, bolt, **timeout: rows.to("ask", bolt, **timeout)),
+    "late": (SetsLate, lambda rows, bolt, **timeout: rows.to("ask", bolt, **timeout)),
+    "set_bolt": (
+        Logs,
+        lambda rows, bolt, **timeout: rows.builder.set_bolt("ask", bolt, **timeout).shuffle_grouping(
+            *rows.builder.spout_names()
+        ),
+    ),
+    "object": (Caller, lambda rows, caller, **timeout: rows.map(caller, **timeout)),
+    "method": (Caller, lambda rows, caller, **timeout: rows.key_by(int).map(caller.__call__, **timeout)),
+}
+
+
+@pytest.mark.parametrize("name", IGNORED)
+def test_an_ignored_attribute_gets_one_warning_and_stays_ignored(cluster, caplog, name):
+    kind, step = IGNORED[name]
+    topology = job(lambda rows: step(rows, kind()))
+    (warning,) = topology.warnings
+    assert "call_timeout_s" in warning
+    assert caplog.text.count(warning) == 1
+    quiet = type("Quiet", (kind,), {"ignore_warnings": ["unused-option"]})
+    assert not job(lambda rows: step(rows, quiet())).warnings
+    cluster.submit(topology)
+    cluster.advance(2)
+    assert SERVER.cancelled == []
+
+
+@pytest.mark.parametrize("name", IGNORED)
+def test_an_option_that_is_passed_always_applies(cluster, name):
+    kind, step = IGNORED[name]
+    topology = job(lambda rows: step(rows, kind(), call_timeout_s=1))
+    cluster.submit(topology).wait_drained(20)
+    assert (SERVER.cancelled, topology.warnings) == ([1], ())
+
+
+def test_a_plain_bolt_that_reads_a_passed_option_is_not_refused():
+    (warning,) = job(lambda rows: rows.to("older", OlderPlain(5), call_timeout_s=1)).warnings
+    assert "only async calls can be cancelled" in warning
+
+
+class Picky:
+    gives_up_on = (KeyError,)
+    after_failure_on = (OSError,)
+    max_retries = 2
+    blocking = False
+
+    def __call__(self, *arguments):
+        return self.max_retries
+
+    def after_failure(self, error):
+        pass
+
+
+class PickyLate(Ask):
+    def prepare(self, context):
+        self.gives_up_on = (KeyError,)
+        self.max_retries = 2
+        print(self.max_retries)
+
+
+@pytest.mark.parametrize(
+    "step",
+    [
+        lambda rows, **options: rows.map(Picky(), **options).print(),
+        lambda rows, **options: rows.map_batches(Picky(), **options).print(),
+        lambda rows, **options: rows.key_by(int).map_with_state(Picky(), **options),
+        lambda rows, **options: rows.key_by(int).aggregate(0, Picky(), **options),
+        lambda rows, **options: rows.enrich(Picky(), on=int, **options),
+        lambda rows, **options: rows.to("enrich", EnrichBolt(Picky(), on="value"), **options),
+        lambda rows, **options: (rows.to("late", PickyLate(), **options), rows.print()),
+    ],
+)
+def test_other_attributes_get_a_warning_unless_the_class_reads_them(step):
+    (warning,) = job(step).warnings
+    assert "gives_up_on has no effect" in warning
+    assert not job(step, gives_up_on=(KeyError,)).warnings

@@ -1,0 +1,24 @@
+"""Warns about attributes of a step's callable object that look like options. A step takes those as arguments."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from rainband.streams.steps import BOLT_OPTIONS, Head, Step
+from rainband.topology.slips import CALL_OPTIONS, warnings_of_callable
+
+
+def warnings_of_attributes(steps: Sequence[Step]) -> list[str]:
+    """One warning for each such attribute, unless the step was also given that option."""
+    warnings: list[str] = []
+    for step in steps:
+        functions = [step.function]
+        names = CALL_OPTIONS
+        if isinstance(step, Head):
+            functions += [*step.bolt.functions(), getattr(step.bolt, "table", None)]
+        if step.function is not None:
+            names += (*BOLT_OPTIONS, "rate", "parallelism")
+        defaults = {name: getattr(Step, name) for name in names if getattr(step, name) is getattr(Step, name)}
+        for function in functions:
+            warnings += warnings_of_callable(function, defaults, f"Pass {{}}= to {step.method}()")
+    return list(dict.fromkeys(warnings))
