@@ -65,15 +65,12 @@ def deploy(control: Control, request: Submit, adjustments: Adjustments, pause: C
             check_load(control, request.plan, None, wait)
         return _hand_over(control, request, adjustments, pause)
     token = secrets.token_hex(16)
-
-    def attempt() -> Done:
-        if config.get(SPARES, "never") != "never":
-            _await_load(control, StartSpares(token, request.plan), wait)
-        return _hand_over(control, request, adjustments, pause)
-
     try:
         _await_load(control, CheckLoad(token, request.plan, begins_deploy=True, stays=not request.with_state), wait)
-        return with_fresh_savepoint(attempt)
+        if config.get(SPARES, "never") != "never":
+            _, renamed = adjustments.checked()
+            _await_load(control, StartSpares(request.name, token, renamed), wait)
+        return with_fresh_savepoint(partial(_hand_over, control, request, adjustments, pause))
     except BaseException as error:
         if not isinstance(error, ClusterUnavailable):
             with contextlib.suppress(RainbandError):  # a Nimbus of an earlier release does not know this request

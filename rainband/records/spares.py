@@ -10,10 +10,11 @@ NO_SPARE = "no_spare"  # the code of the notice that says why a worker has no sp
 
 
 class StartSpares(Record, frozen=True, tag="start_spares"):
-    """Start spares for the encoded `plan`, whose load check `token` has passed. Repeat it until it is `done`."""
+    """Start spares for the deploy of `name` whose load check `token` has passed. Repeat it until it is `done`."""
 
+    name: str
     token: Token
-    plan: bytes
+    renamed: dict[str, str] = {}  # as in the savepoint
 
 
 class AbandonDeploy(Record, frozen=True, tag="abandon_deploy"):

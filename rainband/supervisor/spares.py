@@ -86,16 +86,16 @@ class Spares:
         self._clock = SystemClock()
         self._taken: dict[int, SpareFiles] = {}  # by port
         self._sizes: dict[str, int] = {}  # measured bytes of a spare, by bundle. A worker's include its state
+        self._ending: list[processes.WatchedProcess] = []
         self._stagings: dict[Path, threading.Thread] = {}
         self._reported: dict[str, SpareReport] = {}
         self.look_at = inf  # while spares load, a look every second is not enough
         self.groups: dict[str, SpareGroup] = {}  # by the token of the order, or by topology id if they are standing
 
     def follow(self, orders: Sequence[SpareOrder]) -> None:
-        """Keep the planned spares of these orders, and end all others."""
-        for key, group in list(self.groups.items()):
-            if not group.is_standing and key not in {order.token for order in orders}:
-                self._end_group(key)
+        """Keep the planned spares of these orders, and the standing ones of assigned topologies. End all others."""
+        for key in self.groups.keys() - {order.token for order in orders} - self._disk.memory.assignments.keys():
+            self._end_group(key)
         for order in orders:
             if order.token in self.groups:
                 self.groups[order.token].topology_id = order.topology_id
@@ -137,9 +137,6 @@ class Spares:
     def keep_standing(self, settled: Iterable[str], now: float) -> None:
         """Keep spares for crashes. They start only for the `settled` topologies, whose workers here all run."""
         assignments = self._disk.memory.assignments
-        for key, group in list(self.groups.items()):
-            if group.is_standing and key not in assignments:
-                self._end_group(key)
         for topology_id in settled:
             plan = self._shares.plan(topology_id)
             if plan is None or plan.config.get(SPARES) != "always":
@@ -157,6 +154,7 @@ class Spares:
 
     def look(self, now: float) -> None:
         """Start the spares whose code has arrived, give up those that have failed, and remove unused staged homes."""
+        self._reap()
         self._stagings = {home: thread for home, thread in self._stagings.items() if thread.is_alive()}
         for group in self.groups.values():
             for spare in list(group.spares):
@@ -220,6 +218,7 @@ class Spares:
         if reason:
             self._give_notice(group, spare.need, reason, now)
             self._end(group, spare)
+            self._reap()  # so that the memory is free when the next spare is judged
 
     def _give_notice(self, group: SpareGroup, need: SpareNeed, reason: str, now: float) -> None:
         where = f"of {group.plan.name} on supervisor {self._disk.memory.supervisor}"
@@ -288,6 +287,11 @@ class Spares:
     def close(self) -> None:
         for key in list(self.groups):
             self._end_group(key)
+        self._reap()
+
+    def _reap(self) -> None:
+        while self._ending:
+            self._ending.pop().end()
 
     def _end_group(self, key: str) -> None:
         group = self.groups.pop(key)
@@ -296,5 +300,6 @@ class Spares:
 
     def _end(self, group: SpareGroup, spare: SpareProcess) -> None:
         group.spares.remove(spare)
-        spare.process.end()
+        spare.process.kill()
+        self._ending.append(spare.process)  # freeing a large model takes a while, which a pause must not wait for
         spare.files.remove()

@@ -22,7 +22,7 @@ from rainband.host.heartbeat_budget import PositionTurns
 from rainband.host.messages import FromWorker, ToWorker
 from rainband.records.checkpoints import CheckpointPart, PassPart
 from rainband.records.deploys import CheckLoad, LoadResult
-from rainband.records.heartbeats import HeartbeatReply, HeartbeatWanted
+from rainband.records.heartbeats import HeartbeatReply, HeartbeatWanted, SpareReport
 from rainband.records.placement import Assignment
 from rainband.records.questions import Answer
 from rainband.records.requests import Done, Download, Failure, Piece, Response, StateCopied, Upload
@@ -229,6 +229,7 @@ class Supervisor:
         self.environment: dict[str, str] = {}
         self.keys_file = None
         self.secrets = None
+        self.spares_ready_at: dict[str, float] = {}
         self.controllers = {port: SimSlotController(port, cast(Any, self)) for port in machine.ports}
         self.core = SupervisorCore(
             machine.memory,
@@ -458,8 +459,17 @@ class Supervisor:
         beat = msgspec.structs.replace(beat, processes=tuple(processes))
         if self.world.options.edition >= 7:
             results = {token: result for token, result in self.load_results.items() if result is not None}
-            beat = msgspec.structs.replace(beat, load_results=results)
+            beat = msgspec.structs.replace(beat, load_results=results, spares=self._report_spares(now))
         self.world.ask(self.machine.name, beat, answered, UNANSWERED_S, self)
+
+    def _report_spares(self, now: float) -> dict[str, SpareReport]:
+        """Spares only take time to load. Workers start as usual."""
+        self.spares_ready_at = {
+            order.token: self.spares_ready_at.get(order.token) or now + self.world.rpc.choice(LOAD_S)
+            for order in self.core.spare_orders
+            if order.plan or order.token in self.spares_ready_at
+        }
+        return {token: SpareReport(is_loading=now < at) for token, at in self.spares_ready_at.items()}
 
     def _give(self, digest: str) -> None:
         """Send Nimbus a bundle, or a file of a savepoint, that it has lost."""

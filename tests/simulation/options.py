@@ -38,6 +38,7 @@ class Options:
     `on_disk`: only a few rows of that state fit into memory. `paced`: they leave the checkpoint interval to rainband.
     `at_least_once`: their sinks do not wait for checkpoints. `awaits`: their bolts with state are async.
     `sleeps`: workers without tuples stop their routine timers, as they do in real time.
+    `spares`: deploys and rebalances with state wait for spare workers.
     """
 
     seed: int
@@ -77,6 +78,7 @@ class Options:
     at_least_once: bool = False
     awaits: bool = False
     sleeps: bool = False
+    spares: bool = False
     times: int = 1
     crowded: bool = False
     faults: tuple[str, ...] = ()

@@ -170,6 +170,8 @@ class StatefulLoad(Load):
             "topology.spout.wait.ms": options.wait_ms,
             "topology.checkpoint.interval.secs": rng.choice((0.1, 0.3, 1.0)),
         }
+        if options.spares:
+            config["topology.spare.workers"] = "planned"
         if options.pending_max == DEFAULT_PENDING:
             del config["topology.max.spout.pending"]
         # Simulated hosts read each other's files. Half of the topologies do not know that, and wait for their hosts.

@@ -7,7 +7,7 @@ so nothing is stored. After a change of leader, workers may start without them.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Set
+from collections.abc import Mapping, Set
 from dataclasses import dataclass, field
 
 from msgspec.structs import replace
@@ -19,7 +19,7 @@ from rainband.nimbus.topologies import KnownTopologies
 from rainband.records.deploys import CheckLoad, LoadResult
 from rainband.records.heartbeats import ErrorRecord, HeartbeatReply, SupervisorHeartbeat
 from rainband.records.placement import Assignment
-from rainband.records.spares import SPARES, SpareOrder
+from rainband.records.spares import SPARES, SpareOrder, StartSpares
 from rainband.topology.plan import Plan
 
 ABANDONED_S = 10.0  # without a request of the client, outside the pause
@@ -34,11 +34,11 @@ def wants_spares(plan: Plan) -> bool:
 
 @dataclass
 class Preparation:
-    """One deploy or rebalance that changes the topology `old_id` to `plan`."""
+    """One deploy or rebalance that changes the topology `old_id` to `new`."""
 
     token: str
     old_id: str
-    plan: Plan
+    new: TopologyEntry
     asked_at: float
     is_rebalance: bool = False
     new_id: str = ""  # the topology that may take the spares, once it exists
@@ -62,11 +62,17 @@ class Preparations:
         self._ousted: deque[str] = deque(maxlen=OUSTED_KEPT)  # or two clients would keep ending each other's spares
         self._rebalances = 0
 
-    def begin_deploy(self, request: CheckLoad, plan: Plan, hosts: Set[str], now: float) -> None:
+    def begin_deploy(self, request: CheckLoad, new: TopologyEntry, hosts: Set[str], now: float) -> None:
         """Record the first load check of a deploy. If state will follow, the process on one of the `hosts` stays."""
-        preparation = self._find_deploy(request.token, plan, now)
-        if preparation and request.stays and self._topologies.find(plan.name).entry.plan.has_state:
-            preparation.check_host = min(hosts, default="")
+        old = self._topologies.capacity.named(new.name)
+        if old is None or request.token in self._ousted:
+            return
+        if new.name not in self._by_name or self._by_name[new.name].token != request.token:
+            self.oust(new.name)
+            self._by_name[new.name] = Preparation(request.token, old.topology_id, new, now)
+        self.renew(new.name, now)
+        if request.stays and old.plan.has_state:
+            self._by_name[new.name].check_host = min(hosts, default="")
 
     def find_check_host(self, name: str) -> set[str]:
         """Return the supervisor whose process waits to check the state of this topology, if there is one."""
@@ -79,10 +85,14 @@ class Preparations:
         if name in self._by_name:
             self._by_name[name].asked_at = now
 
-    def is_deploy_ready(self, token: str, new: TopologyEntry, now: float) -> bool:
+    def is_deploy_ready(self, request: StartSpares, now: float) -> bool:
         """Order the spares of a deploy. Returns whether they have loaded, as far as they will."""
-        preparation = self._find_deploy(token, new.plan, now)
-        return preparation is None or self._is_ready(preparation, new, now)
+        self.advance(now)
+        preparation = self._by_name.get(request.name)
+        if preparation is None or preparation.token != request.token:
+            return True  # its check has ended, and spares could take a port from the process that replaces it
+        preparation.asked_at = now
+        return self._is_ready(preparation, request.renamed, now)
 
     def is_rebalance_ready(self, old: TopologyEntry, new: TopologyEntry, now: float) -> bool:
         """Order the spares of a rebalance. Returns whether they have loaded, as far as they will."""
@@ -92,34 +102,23 @@ class Preparations:
             self._rebalances += 1
             token = f"rebalance:{self._topologies.epoch}:{self._rebalances}"
             new_id = old.topology_id if new.topology_id == old.topology_id else ""
-            self._by_name[old.name] = Preparation(
-                token, old.topology_id, new.plan, now, is_rebalance=True, new_id=new_id
-            )
+            self._by_name[old.name] = Preparation(token, old.topology_id, new, now, is_rebalance=True, new_id=new_id)
         preparation = self._by_name[old.name]
-        return not preparation.is_rebalance or self._is_ready(preparation, new, now)
+        return not preparation.is_rebalance or self._is_ready(preparation, {}, now)
 
-    def _find_deploy(self, token: str, plan: Plan, now: float) -> Preparation | None:
-        old = self._topologies.capacity.named(plan.name)
-        if old is None or token in self._ousted:
-            return None
-        if plan.name not in self._by_name or self._by_name[plan.name].token != token:
-            self.oust(plan.name)
-            self._by_name[plan.name] = Preparation(token, old.topology_id, plan, now)
-        self.renew(plan.name, now)
-        return self._by_name[plan.name]
-
-    def _is_ready(self, preparation: Preparation, new: TopologyEntry, now: float) -> bool:
+    def _is_ready(self, preparation: Preparation, renamed: Mapping[str, str], now: float) -> bool:
         if preparation.future is None:
-            self._order_spares(preparation, new, now)
+            self._order_spares(preparation, renamed, now)
         may_answer = now < preparation.ordered_at + UNANSWERED_S
         hosts = preparation.spare_hosts & self._topologies.registry.able_to_load()
         preparation.is_ready |= not any(preparation.is_loading.get(host, may_answer) for host in hosts)
         return preparation.is_ready
 
-    def _order_spares(self, preparation: Preparation, new: TopologyEntry, now: float) -> None:
+    def _order_spares(self, preparation: Preparation, renamed: Mapping[str, str], now: float) -> None:
         topologies = self._topologies
+        new = preparation.new
         old = topologies.find(new.name)
-        schedule = topologies.schedule_after(old.entry, new, {})
+        schedule = topologies.schedule_after(old.entry, new, renamed)
         placed = assignments.with_schedule(new, schedule, topologies.registry, {}, topologies.epoch)
         kept_slots = old.entry.slots if new.topology_id == old.entry.topology_id else set()
         preparation.future = placed.assignment
@@ -151,7 +150,7 @@ class Preparations:
                 self._topologies.to_notify |= preparation.spare_hosts
 
     def _follow_handover(self, preparation: Preparation, entry: TopologyEntry, now: float) -> None:
-        if entry.plan != preparation.plan:  # another deploy was faster
+        if entry.plan != preparation.new.plan:  # another deploy was faster
             return
         preparation.new_id = entry.topology_id
         preparation.asked_at = now
@@ -198,6 +197,6 @@ class Preparations:
             if supervisor in preparation.spare_hosts:
                 order = SpareOrder(preparation.token, preparation.new_id, memory_bytes=preparation.memory_bytes)
                 if not preparation.is_ready and supervisor not in preparation.is_loading:
-                    order = replace(order, plan=preparation.plan.encode(), future=preparation.future)
+                    order = replace(order, plan=preparation.new.plan.encode(), future=preparation.future)
                 reply = replace(reply, spare_orders=(*reply.spare_orders, order))
         return reply

@@ -62,7 +62,7 @@ class Submits:
             Submit: self._submit,
             Restore: self._submit,
             CheckLoad: self._check_load,
-            StartSpares: self._start_spares,
+            StartSpares: lambda request, now, wall: LoadChecked(self._preparations.is_deploy_ready(request, now)),
             AbandonDeploy: self._abandon,
             CopyEarly: self._copy_early,
             GetVersions: lambda request, now, wall: versions.versions_of(self._topologies.find(request.name).entry),
@@ -139,17 +139,10 @@ class Submits:
         slots = self._topologies.schedule(TopologyEntry(row, plan), rebalance=False).slots.values()
         hosts = self._registry.able_to_load() & {slot.supervisor for slot in slots}
         if request.begins_deploy:
-            self._preparations.begin_deploy(request, plan, hosts, now)
+            self._preparations.begin_deploy(request, TopologyEntry(row, plan), hosts, now)
         elif request.savepoint is not None:
             hosts = self._preparations.find_check_host(plan.name) or hosts
         return self._load_checks.ask(request, hosts, now)
-
-    def _start_spares(self, request: StartSpares, now: float, wall: float) -> Response:
-        plan = admission.admit_topology(Plan.decode(request.plan).name, request.plan, {})
-        if self._registry.awaits():
-            return LoadChecked(False)
-        row = TopologyRow(plan.name, "", 0, TopologyStatus.ACTIVE, TopologyStatus.ACTIVE, wall)
-        return LoadChecked(self._preparations.is_deploy_ready(request.token, TopologyEntry(row, plan), now))
 
     def _abandon(self, request: AbandonDeploy, now: float, wall: float) -> Response:
         self._load_checks.cancel(request.token)

@@ -11,6 +11,7 @@ from rainband.host.messages import Assign, CheckpointDone, PeerDied, PeerLoading
 from rainband.records.heartbeats import HeartbeatReply, HeartbeatWanted
 from rainband.records.placement import Assignment, Executor, Placement, Slot, TopologyStatus
 from rainband.records.questions import AskStacks
+from rainband.records.spares import SpareOrder
 from rainband.supervisor import core, slot
 from rainband.supervisor.core import DeathNotice, ReportTimes, SupervisorAction, SupervisorCore
 from rainband.supervisor.disk import SupervisorMemory
@@ -155,3 +156,11 @@ def test_workers_are_told_while_a_peer_is_loading(made, shell):
     shell.do(made.answered(answer, 0.1))
     assert told in made.answered(msgspec.structs.replace(answer, loading=("wc",)), 1.0)
     assert told not in made.answered(answer, 2.0)
+
+
+def test_processes_of_a_deploy_end_when_nimbus_stays_silent(made: SupervisorCore) -> None:
+    made.answered(HeartbeatReply(staying_checks=("t",), spare_orders=(SpareOrder("t"),)), 100.0)
+    made.expire_orders(99.0 + made.times.lease_s)
+    assert (made.staying_checks, made.spare_orders) == (("t",), (SpareOrder("t"),))
+    made.expire_orders(100.0 + made.times.lease_s)
+    assert (made.staying_checks, made.spare_orders) == ((), ())
