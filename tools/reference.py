@@ -36,7 +36,7 @@ EARLIER_NAMES = {"LookupBolt", "lookup"}
 RECORDS = {
     "checkpoints": "CheckpointStatistics CheckpointSummary",
     "deploys": "Outcome Version",
-    "health": "Finding Health Hint Verdict",
+    "health": "Finding Health Hint Verdict WindowRepair",
     "heartbeats": "DiskSpace ErrorRecord EventClock StateSize StreamCount",
     "history": "ComponentPoint HistoryPoint",
     "letters": "LetterGroup Replayed StoredLetter StoredLetters",

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 import click
 
 from rainband.cli import options
+from rainband.cli.failures import labelled
 from rainband.cli.output import one_line, print_json, print_note, print_text
 from rainband.errors import NeedsConsent, UsageError
 from rainband.metrics.health import lateness_setting
@@ -91,7 +92,9 @@ def advice_for_all(running: Running, component: str | None) -> list[str]:
 
 def replay_letters(running: Running, component: str | None, yes: bool, as_json: bool, out_of_order: bool) -> int:
     """Replay, and ask first if old rows could be late or replace newer ones. Returns the exit code."""
-    chosen = [one for name, one in running.statistics().components.items() if component in (None, name)]
+    statistics = running.statistics()
+    repair = statistics.window_repair
+    chosen = [one for name, one in statistics.components.items() if component in (None, name)]
     warnings = []
     # A row that is late for its own component stays a dead letter, so only the bolts below it need a warning.
     if late_for := sorted({name for source in chosen for name in source.replays_late_for if name != source.component}):
@@ -101,6 +104,8 @@ def replay_letters(running: Running, component: str | None, yes: bool, as_json: 
             "They are then stored as late rows, which cannot be replayed"
         )
         print_note(f"warning: {warnings[-1]}")
+        if repair is not None:
+            print_note(labelled(repair.advice, statistics))
         if not (yes or as_json) and sys.stdin.isatty() and not click.confirm("Replay them?"):
             print_text("nothing was replayed")
             return 0
@@ -115,12 +120,14 @@ def replay_letters(running: Running, component: str | None, yes: bool, as_json: 
         done = running.replay_dead_letters(component=component, force=True, out_of_order=out_of_order)
     if as_json:
         counts = {"replayed": done.replayed, "left": done.left, "late": done.late}
-        print_json({**counts, "reasons": done.reasons, "warnings": warnings})
+        print_json({**counts, "reasons": done.reasons, "warnings": warnings, "advice": done.advice})
     else:
         late = f", {done.late:,} of them because they are late" if done.late else ""
         left = f"; {done.left:,} could not be replayed and remain stored{late}:" if done.left else ""
         summary = f"{counted(done.replayed, 'dead letter')} replayed{left}"
         print_text("\n    ".join([summary, *map(one_line, done.reasons)]))
+        if done.advice and not late_for:
+            print_note(labelled(done.advice, statistics))
     return 1 if done.left else 0
 
 

@@ -108,7 +108,8 @@ class LetterClient:
                 replayed, left = max(0, sum(saved.values())), sum([result.left for result in done])
                 if at_first != began_in:  # workers that have ended could not say what their last checkpoint saved
                     replayed = max(replayed, kept.total() - left)
-                return Replayed(replayed, left, reasons, sum([result.late for result in done]))
+                late = sum([result.late for result in done])
+                return Replayed(replayed, left, reasons, late, advise_on_windows(at_last, kept, late))
             if before < 0 or waiting < before or not is_settled:
                 until = now() + STUCK_S + float(str(self.plan.config.get("topology.checkpoint.interval.secs", 0)))
             elif now() > until:
@@ -139,6 +140,13 @@ class LetterClient:
             fix = did_you_mean(self.component, self.plan.components)
             raise UsageError(f"{self.plan.name} has no component {self.component!r:.80}", fix)
         return kept
+
+
+def advise_on_windows(statistics: Statistics, components: Iterable[str], late: int) -> str:
+    """Return the advice after a replay to these components, which left `late` rows. It is '' if none can be late."""
+    targets = [statistics.components[name] for name in components if name in statistics.components]
+    is_late_below = any(set(target.replays_late_for) - {target.component} for target in targets)
+    return statistics.window_repair.advice if statistics.window_repair and (late or is_late_below) else ""
 
 
 def merge_groups(groups: Iterable[LetterGroup]) -> tuple[LetterGroup, ...]:

@@ -134,7 +134,7 @@ def blame_deploy(findings: Sequence[Finding], now: Statistics, lately: Lately, h
         if finding.rows:  # it is about the last minute, and an error that has stopped does not explain that
             errors = [error for error in errors if error.at > lately.wall - RETRIES_S]
         if lately.deploy is None or not errors or (not errors[0].code and named):
-            yield finding
+            yield with_window_repair(finding, now)
             continue
         named += errors
         unnamed = [error for error in unnamed if error not in errors]
@@ -147,15 +147,45 @@ def with_rollback(finding: Finding, error: ErrorRecord, deploy: Deploy, now: Sta
     message = error.error.partition("\n")[0][:ERROR_CHARACTERS_MAX].replace("`", "'")
     named = "" if message in finding.text else f": {message}"
     text = sentence(f"{finding.text} This error{where} began with the last deploy{named}")
-    command = f"rainband rollback {now.name}{' --with-state' if deploy.needs_old_state else ''}"
     hint = finding.hint or see("errors", now.name)
-    advice = f"Deploy a fix, or undo the deploy ({command})."
+    doubt = ""
     if error.code == SERVICE:
-        advice = f"{hint.advice} If the deploy is the cause, undo it ({command}).".strip()
+        doubt = hint.advice
     elif 0 < finding.rows < MANY_ROWS:  # the previous version may never have met such a row
-        advice = f"So few rows may be bad by chance. If the deploy is the cause, undo it ({command})."
-    hint = msgspec.structs.replace(hint, advice=advice)
-    return msgspec.structs.replace(finding, text=text, cure=text_of(hint), hint=hint, rollback_to=deploy.rollback_to)
+        doubt = "So few rows may be bad by chance."
+    repair = now.window_repair
+    if repair is not None and repair.rollback_to and not repair.is_fixed:
+        advice = f"{doubt} {repair.advice}"
+        finding = msgspec.structs.replace(finding, rollback_to=repair.rollback_to, rollback_with_state=True)
+    else:
+        with_state = deploy.needs_old_state
+        command = f"rainband rollback {now.name}" + (f" --with-state --to {deploy.rollback_to}" if with_state else "")
+        advice = f"Deploy a fix, or undo the deploy ({command})."
+        if doubt or error.code == SERVICE:
+            advice = f"{doubt} If the deploy is the cause, undo it ({command})."
+        if repair is not None and not repair.rollback_to and is_about_replays(finding, now):
+            advice += f" {repair.advice}"
+        finding = msgspec.structs.replace(finding, rollback_to=deploy.rollback_to, rollback_with_state=with_state)
+    hint = msgspec.structs.replace(hint, advice=advice.strip())
+    return msgspec.structs.replace(finding, text=text, cure=text_of(hint), hint=hint)
+
+
+def with_window_repair(finding: Finding, now: Statistics) -> Finding:
+    """Add what becomes of closed windows to a finding that does not blame the last deploy."""
+    repair = now.window_repair
+    if repair is None or finding.hint is None or not is_about_replays(finding, now):
+        return finding
+    if finding.kind == "late_rows" and not repair.rollback_to:  # its own advice has explained them
+        return finding
+    hint = msgspec.structs.replace(finding.hint, advice=f"{finding.hint.advice} {repair.advice}".strip())
+    return msgspec.structs.replace(finding, cure=text_of(hint), hint=hint)
+
+
+def is_about_replays(finding: Finding, now: Statistics) -> bool:
+    """Whether its rows may be late when they are replayed, or already were."""
+    if finding.kind == "late_rows":
+        return now.components[finding.component].got_replays
+    return finding.kind == "dead_letters" and bool(now.components[finding.component].replays_late_for)
 
 
 def may_cause(error: ErrorRecord, finding: Finding, now: Statistics, has_state: bool) -> bool:

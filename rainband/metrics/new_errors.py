@@ -23,6 +23,17 @@ FirstSeen = Mapping[str, Mapping[int, float]]
 """When the errors of one version first occurred, in wall time, by component and fingerprint."""
 
 
+class Blame(Record, frozen=True):
+    """A deploy whose errors have dead-lettered rows on their way to a window."""
+
+    good_version: int
+    """The version before it."""
+    last_version: int
+    """The latest version that had those errors."""
+    rows: int
+    fingerprints: tuple[int, ...]
+
+
 class Deploy(Record, frozen=True):
     """The deploy that started the running version, and what is known about the errors before it."""
 
@@ -36,6 +47,10 @@ class Deploy(Record, frozen=True):
     """The version that it replaced, or 0 if it was itself a rollback."""
     needs_old_state: bool = False
     """Whether it may have discarded state, so that only a rollback with state undoes it."""
+    letters_before: dict[str, int] = {}
+    """The totals of dead letters with which it started, by component."""
+    earlier_blame: Blame | None = None
+    """An earlier deploy whose dead letters are still missing from the windows."""
 
     def mark(self, errors: Iterable[ErrorRecord], first_seen: FirstSeen) -> tuple[ErrorRecord, ...]:
         """Return the errors with `is_new` set."""

@@ -59,12 +59,25 @@ class Finding(Record, frozen=True):
     """The number of rows affected in the last minute, if they are counted."""
     rollback_to: int = 0
     """The version to roll back to if the errors began with a deploy, or else 0."""
+    rollback_with_state: bool = False
+    """Whether that rollback must also restore the version's state."""
 
     @classmethod
     def of(
         cls, verdict: Verdict, kind: str, text: str, cure: str | Hint = "", component: str = "", rows: int = 0
     ) -> Finding:
         return cls(verdict, kind, text, text_of(cure), component, cure if isinstance(cure, Hint) else None, rows)
+
+
+class WindowRepair(Record, frozen=True):
+    """What to do about dead letters that may be late when they are replayed."""
+
+    advice: str
+    """The explanation, for people."""
+    rollback_to: int = 0
+    """The version with whose code and state the windows can be recomputed, or 0 if there is none."""
+    is_fixed: bool = False
+    """With `rollback_to`, whether the running version is free of the errors that caused those dead letters."""
 
 
 class Health(Record, frozen=True):

@@ -82,6 +82,8 @@ class Replayed(Record, frozen=True):
     """Why they could not be replayed."""
     late: int = 0
     """How many of those that are left are behind their component's watermark."""
+    advice: str = ""
+    """If rows were late, or may be further down, what that means for closed windows and how to repair them."""
 
 
 class AskLetters(Record, frozen=True, tag="ask_letters"):

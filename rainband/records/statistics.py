@@ -6,7 +6,7 @@ from enum import StrEnum
 from typing import Any
 
 from rainband.records.checkpoints import CheckpointStatistics
-from rainband.records.health import Health, Hint, text_of
+from rainband.records.health import Health, Hint, WindowRepair, text_of
 from rainband.records.heartbeats import (
     TASK_MEASURES,
     DiskSpace,
@@ -432,6 +432,8 @@ class Statistics(Record, frozen=True, tag="statistics"):
     """The SQL tables and views that each component of a query runs, by component."""
     rebalance_outcome: RebalanceOutcome | None = None
     """How the last rebalance ended, or None from a Nimbus before 0.6.0."""
+    window_repair: WindowRepair | None = None
+    """What to do about dead letters that may be late when they are replayed, or None if there are none."""
 
 
 class AllStatistics(Record, frozen=True, tag="all_statistics"):

@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from rainband.metrics.new_errors import Deploy, FirstSeen, fingerprints_of
 from rainband.nimbus.entries import TopologyEntry
 from rainband.nimbus.topologies import KnownTopologies, KnownTopology
+from rainband.records.checkpoints import EVERYTHING
 from rainband.records.heartbeats import ErrorRecord
 
 FINGERPRINTS_MAX = 100  # of one component. This also limits the writes to the store
@@ -38,12 +39,18 @@ def describe_deploy(earlier: KnownTopology, new: TopologyEntry) -> Deploy:
         old_errors = before_that
     elif old.row.rollback_to:  # the same code has run before, and may have met more errors then
         old_errors |= before_that
+    start = new.row.start
+    blame = earlier.statistics.blame(old)
+    starts_over = start is None or EVERYTHING in start.dropped
+    is_repaired = blame is not None and new.row.with_state and new.row.rollback_to <= blame.good_version
     return Deploy(
         at=new.row.submitted_at,
         old_errors=tuple(sorted(old_errors)),
         kept_components=tuple(sorted(kept)),
         rollback_to=0 if new.row.rollback_to else old.row.version,
-        needs_old_state=new.row.start is not None and new.row.start.skips_unloadable,
+        needs_old_state=start is not None and start.skips_unloadable,
+        letters_before={name: tally.dead_letters for name, tally in start.tallies.items()} if start else {},
+        earlier_blame=None if starts_over or is_repaired else blame,
     )
 
 

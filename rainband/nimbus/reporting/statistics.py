@@ -9,11 +9,13 @@ from math import inf
 import msgspec
 
 from rainband.metrics.diagnosis import diagnose
+from rainband.metrics.new_errors import Blame
 from rainband.metrics.standstill import standstill
 from rainband.metrics.sums import lasting, plus, without_histograms
 from rainband.metrics.terms import FindRefusal
 from rainband.metrics.trends import LATELY_S, Lately, trends_of
 from rainband.nimbus.deploys.rescaling import renumbered
+from rainband.nimbus.deploys.window_repair import advise_repair, find_blame
 from rainband.nimbus.entries import TopologyEntry, TopologyRow
 from rainband.nimbus.reporting.plan_traits import terms_of
 from rainband.nimbus.reporting.rates import Rates
@@ -80,6 +82,10 @@ class TopologyStatistics:
         errors = self.reports.errors(component)
         return errors if row.deploy is None else row.deploy.mark(errors, row.errors_first_seen)
 
+    def blame(self, entry: TopologyEntry) -> Blame | None:
+        """The deploy, if any, whose dead letters are missing from the windows."""
+        return find_blame(entry, self.errors(entry.row), self.tallies(entry))
+
     def statistics(
         self,
         entry: TopologyEntry,
@@ -140,6 +146,8 @@ class TopologyStatistics:
             **rates.fields(),
         )
         found = with_tallies(found, summed([entry.row.tallies, self.tallies(entry, own)]), entry.plan)
+        if late_for := {name for component in found.components.values() for name in component.replays_late_for}:
+            found = msgspec.structs.replace(found, window_repair=advise_repair(entry, self.blame(entry), late_for))
         still = standstill(found.components) if found.status is TopologyStatus.ACTIVE and not found.drained else ""
         has_budget = entry.plan.config.get("topology.state.memory.mb") is not None
         diagnosis = diagnose(found, has_budget, terms_of(entry.plan, find_refusal))

@@ -1,0 +1,83 @@
+"""Decides whether a rollback with state repairs the windows that lack a bad deploy's dead letters. Pure.
+
+The blame outlives the bad version, because users replay only after they have deployed a fix or rolled back.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from rainband.metrics.new_errors import Blame, fingerprints_of
+from rainband.metrics.trends import MANY_ROWS
+from rainband.nimbus.entries import TopologyEntry
+from rainband.nimbus.reporting.tallies import waiting_from
+from rainband.records.health import WindowRepair
+from rainband.records.heartbeats import ErrorRecord
+from rainband.records.tallies import Tally
+from rainband.topology.plan import Plan
+
+
+def find_blame(entry: TopologyEntry, errors: Sequence[ErrorRecord], tallies: Mapping[str, Tally]) -> Blame | None:
+    """Return the latest deploy whose errors have dead-lettered rows on their way to an event-time bolt."""
+    deploy = entry.row.deploy
+    if deploy is None:
+        return None
+    letters = {
+        name: tally.dead_letters - deploy.letters_before.get(name, 0)
+        for name, tally in tallies.items()
+        if tally.dead_letters and name in entry.plan.components and waiting_from(name, entry.plan)
+    }
+    earlier = deploy.earlier_blame
+    blamed_before = set(earlier.fingerprints if earlier else ())
+    blamed = [
+        error
+        for error in errors
+        if letters.get(error.component, 0) > 0 and (error.is_new or blamed_before & set(fingerprints_of(error)))
+    ]
+    if not blamed:
+        return earlier
+    rows = sum([letters[name] for name in {error.component for error in blamed}])
+    fingerprints = {fingerprint for error in blamed for fingerprint in fingerprints_of(error)}
+    good_version = deploy.rollback_to
+    if earlier is not None:
+        # If a fix brings another bug, the version before it is no better. A few rows may have been bad by chance.
+        follows_bug = earlier.last_version == deploy.rollback_to and earlier.rows >= MANY_ROWS
+        if follows_bug or not any(error.is_new for error in blamed):
+            good_version = earlier.good_version
+            rows += earlier.rows
+            fingerprints |= blamed_before
+    return Blame(good_version, entry.row.version, rows, tuple(sorted(fingerprints)))
+
+
+def advise_repair(entry: TopologyEntry, blame: Blame | None, late_for: set[str]) -> WindowRepair:
+    """Return the advice for dead letters that would be late for the bolts in `late_for`."""
+    has_windows = any(entry.plan.components[name].has_records for name in late_for)
+    harm = f"If replayed rows are late, {'closed windows' if has_windows else 'results'} stay incomplete."
+    if blame is None:
+        return WindowRepair(harm)
+    version = blame.good_version
+    kept = next((kept for kept in entry.row.earlier if kept.version.number == version), None)
+    if kept is None or kept.savepoint is None:
+        return WindowRepair(f"{harm} They cannot be recomputed, because the state of version {version} is not kept.")
+    old_plan = Plan.decode(kept.plan)
+    if obstacle := find_obstacle(old_plan, entry.plan, late_for):
+        return WindowRepair(f"{harm} They cannot be recomputed, because {obstacle}.")
+    advice = (
+        f"{harm} To repair the damage of version {version + 1}, read all rows since then again, with the code of "
+        f"version {version} (rainband rollback {entry.name} --with-state --to {version})."
+    )
+    if appending := [f"`{sink.id}`" for sink in old_plan.components.values() if sink.sink_key == ()]:
+        advice += f" {', '.join(appending)} would get duplicates."
+    return WindowRepair(advice, rollback_to=version, is_fixed=blame.last_version != entry.row.version)
+
+
+def find_obstacle(old_plan: Plan, plan: Plan, late_for: set[str]) -> str:
+    """Return why `old_plan` could not compute the results of these bolts again, or ''."""
+    if spouts := {f"`{name}`" for names in (*old_plan.without_return(), *plan.without_return()) for name in names}:
+        return f"{', '.join(sorted(spouts))} cannot read rows again"
+    if not any(component.waits for component in old_plan.components.values()):
+        return "the earlier version does not compute them"
+    dated = {name for spout in plan.components.values() if spout.dated for name in plan.downstream(spout.id)}
+    if not late_for <= dated:
+        return "rows without an event time would get a new time"
+    return ""

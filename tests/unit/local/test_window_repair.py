@@ -1,0 +1,215 @@
+"""Following the advice after a bad deploy leaves every window right."""
+
+import asyncio
+import json
+import re
+
+import pytest
+
+from rainband import Bolt, LocalCluster, ReliableSpout, Sink, State, TopologyBuilder, Tumbling, WindowedBolt
+from rainband.cli.dead_letters import replay_letters
+from rainband.sinks import PrintSink
+
+pytestmark = pytest.mark.slow
+PER_S = 12
+VIEWS = {}
+COMMAND = re.compile(r"rainband rollback ads --with-state --to (\d+)")
+
+
+class Feed(ReliableSpout):
+    outputs = ("n", "at")
+    event_time = "at"
+    n = 0
+
+    async def next_tuple(self):
+        await asyncio.sleep(1 / PER_S)
+        self.emit([self.n, self.n / PER_S], message_id=self.n)
+        self.n += 1
+
+
+class Log(Feed):
+    def position(self):
+        return self.n
+
+    def seek(self, position):
+        self.n = position
+
+
+class Slot(Log):
+    _forgets_committed = True
+
+
+class Undated(Log):
+    event_time = None
+
+
+class Parse(Bolt):
+    outputs = ("n",)
+    max_retries = 0
+
+    def __init__(self, bug, every):
+        self.bug = bug
+        self.every = every
+
+    def execute(self, tup):
+        if self.bug and tup["n"] % self.every == 0:
+            raise self.bug("cents")
+        self.emit([tup["n"]])
+
+
+class Views(WindowedBolt):
+    outputs = ("start", "views")
+    window = Tumbling(1)
+    lateness_s = 0
+    max_retries = 0
+    views = State(0)
+
+    def __init__(self, has_bug):
+        self.has_bug = has_bug
+
+    def execute(self, tup):
+        if self.has_bug and tup["n"] % 3 == 0:
+            raise KeyError("views")
+        self.views += 1
+
+    def execute_window(self, window):
+        self.emit([window.start, self.views])
+
+
+class Table(Sink):
+    key = ("start",)
+
+    def write(self, tups, batch):
+        VIEWS.update({tup["start"]: tup["views"] for tup in tups})
+
+
+class Job:
+    def __init__(self, cluster):
+        self.cluster = cluster
+
+    def deploy(self, bug=None, every=3, spout=Log, window_bug=False, has_window=True, seconds=4, **options):
+        builder = TopologyBuilder("ads", config={"topology.checkpoint.interval.secs": 1})
+        builder.set_spout("events", spout())
+        builder.set_bolt("parse", Parse(bug, every)).shuffle_grouping("events")
+        builder.set_bolt("archive", PrintSink()).global_grouping("parse")
+        if has_window:
+            builder.set_bolt("views", Views(window_bug)).global_grouping("parse")
+            builder.set_bolt("table", Table()).global_grouping("views")
+        self.running = self.cluster.submit(builder.create_topology(), replace=True, **options)
+        self.cluster.advance(seconds)
+
+    def rollback(self, to=None, with_state=False):
+        self.running.rollback(to, with_state=with_state)
+        self.cluster.advance(3)
+
+    def advice(self):
+        return " ".join(finding.cure for finding in self.running.statistics().health.findings)
+
+    def wrong_windows(self):
+        return sum(views != PER_S for views in VIEWS.values())
+
+    def follow(self, advice):
+        assert self.wrong_windows()
+        self.rollback(int(COMMAND.search(advice)[1]), with_state=True)
+        self.running.wait_until(lambda now: not self.wrong_windows(), timeout_s=20)
+        assert self.running.dead_letters().kept == 0
+        assert "rollback" not in self.advice()
+
+
+@pytest.fixture
+def job():
+    VIEWS.clear()
+    with LocalCluster(virtual_clock=True) as cluster:
+        yield Job(cluster)
+
+
+def test_health_names_the_rollback_and_the_sinks_without_a_key(job):
+    job.deploy(seconds=1)
+    job.deploy(KeyError)
+    (finding,) = job.running.statistics().health.findings
+    assert (finding.rollback_to, finding.rollback_with_state) == (1, True)
+    assert "). `archive` would get duplicates." in finding.cure
+    job.follow(finding.cure)
+
+
+LATER_STEPS = {
+    "a fix": Job.deploy,
+    "a plain rollback": Job.rollback,
+    "the same bug": lambda job: job.deploy(KeyError),
+    "another bug": lambda job: job.deploy(ValueError),
+    "the bug's state": lambda job: (job.deploy(seconds=1), job.rollback(with_state=True)),
+}
+
+
+@pytest.mark.parametrize("step", LATER_STEPS)
+def test_the_advice_outlives_the_bad_version(job, step, capsys):
+    job.deploy(seconds=1)
+    job.deploy(KeyError)
+    LATER_STEPS[step](job)
+    assert set(COMMAND.findall(job.advice())) == {"1"}
+    capsys.readouterr()
+    replay_letters(job.running, None, yes=True, as_json=False, out_of_order=False)
+    job.follow(capsys.readouterr().err)
+
+
+def test_rows_that_are_late_for_their_own_bolt_get_the_advice(job, capsys):
+    job.deploy(seconds=1)
+    job.deploy(window_bug=True)
+    job.deploy()
+    assert not any(finding.rollback_to for finding in job.running.statistics().health.findings), "the fix is not blamed"
+    assert replay_letters(job.running, None, yes=True, as_json=True, out_of_order=False) == 1
+    job.follow(json.loads(capsys.readouterr().out.splitlines()[-1])["advice"])
+
+
+@pytest.mark.parametrize(("every", "is_fixed", "version"), [(3, True, "3"), (30, False, "2")])
+def test_a_fixed_bug_or_a_few_bad_rows_do_not_lead_further_back(job, every, is_fixed, version):
+    job.deploy(seconds=1)
+    job.deploy(KeyError, every)
+    if is_fixed:
+        job.deploy(seconds=1)
+    job.deploy(ValueError)
+    assert COMMAND.findall(job.advice()) == [version]
+
+
+@pytest.mark.parametrize(
+    ("spout", "had_window", "reason"),
+    [
+        (Feed, True, "`events` cannot read rows again"),
+        (Slot, True, "`events` cannot read rows again"),
+        (Undated, True, "would get a new time"),
+        (Log, False, "does not compute them"),
+    ],
+)
+def test_no_rollback_with_state_is_advised_if_it_cannot_help(job, spout, had_window, reason):
+    job.deploy(spout=spout, has_window=had_window, seconds=1)
+    job.deploy(KeyError, spout=spout)
+    for advice in (job.advice(), job.running.replay_dead_letters(force=True).advice):
+        assert "closed windows stay incomplete" in advice
+        assert reason in advice
+        assert "--with-state" not in advice
+
+
+def test_a_version_that_is_no_longer_kept_is_not_advised(job):
+    job.deploy(seconds=1)
+    job.deploy(KeyError)
+    for _ in range(5):
+        job.deploy(seconds=0.5)
+    assert job.running.replay_dead_letters(force=True).advice.endswith("the state of version 1 is not kept.")
+
+
+@pytest.mark.parametrize("starts_over", [False, True])
+def test_a_repair_ends_the_blame_although_old_dead_letters_remain(job, starts_over):
+    job.deploy(ValueError, every=10)
+    job.deploy(KeyError)
+    if starts_over:
+        job.deploy(drop_state=["*"])
+    else:
+        job.rollback(1, with_state=True)
+    assert job.running.statistics().window_repair.rollback_to == 0
+
+
+def test_without_a_window_a_plain_rollback_is_enough(job):
+    job.deploy(has_window=False, seconds=1)
+    job.deploy(KeyError, has_window=False)
+    assert job.advice() == "Deploy a fix, or undo the deploy (rainband rollback ads). See: rainband dead-letters ads"
+    assert job.running.replay_dead_letters().advice == ""
