@@ -335,7 +335,7 @@ class Statistics(Record, frozen=True, tag="statistics"):
     emitted: int = 0
     """Tracked rows that the spouts emitted, which is the sum of `acked`, `failed`, `pending` and `lost`."""
     acked: int = 0
-    """Rows whose whole tuple tree was acked."""
+    """Rows that were acked to their spout. See `acked_when`."""
     failed: int = 0
     """Rows whose tuple tree failed or timed out."""
     timed_out: int = 0
@@ -434,6 +434,10 @@ class Statistics(Record, frozen=True, tag="statistics"):
     """How the last rebalance ended, or None from a Nimbus before 0.6.0."""
     window_repair: WindowRepair | None = None
     """What to do about dead letters that may be late when they are replayed, or None if there are none."""
+    acked_when: str = ""
+    """When a row counts as acked: once it is "processed", or once it is "saved" in a checkpoint, although its tuples
+    may still be queued. It is "mixed" if the spouts differ, and empty from a Nimbus before 0.9.0.
+    """
 
 
 class AllStatistics(Record, frozen=True, tag="all_statistics"):

@@ -75,6 +75,7 @@ class ListedTopology(Record, frozen=True):
     emitted: int = 0
     acked: int = 0
     drained: bool = False
+    acked_when: str = ""
 
 
 class ListedTopologies(Record, frozen=True):
@@ -96,6 +97,7 @@ class GraphComponent(Record, frozen=True):
     resources: dict[str, float] = {}  # of each executor
     is_sink: bool = False
     is_helper: bool = False  # a stream has added it, only to compute keys or to convert rows
+    waits: bool = False  # it holds rows until the watermark passes them, as a window does
 
 
 class GraphEdge(Record, frozen=True):

@@ -27,6 +27,7 @@ def graph_of(plan: Plan) -> TopologyGraph:
             dict(plan.resources.get(name, {})),
             found.sink_key is not None,
             is_helper=is_helper(found),
+            waits=found.waits,
         )
         for name, found in own.items()
     }

@@ -55,6 +55,15 @@ def source_terms_of(plan: Plan, step: ComponentPlan) -> SourceTerms | None:
     return SourceTerms(source.id, source.tasks, tuple([bolt.id for bolt in bolts]))
 
 
+def acked_when(plan: Plan) -> str:
+    """See `Statistics.acked_when`."""
+    if not plan.has_state:
+        return "processed"
+    spouts = [component for component in plan.components.values() if component.kind == "spout"]
+    modes = {str((plan.config | spout.config).get("topology.spout.ack", "saved")) for spout in spouts}
+    return modes.pop() if len(modes) == 1 else "mixed"
+
+
 def is_spread(component: ComponentPlan) -> bool:
     """Whether its groupings would spread the tuples over more tasks."""
     return any(source.kind not in (GLOBAL, ALL) for source in component.inputs)

@@ -17,7 +17,7 @@ from rainband.metrics.trends import LATELY_S, Lately, trends_of
 from rainband.nimbus.deploys.rescaling import renumbered
 from rainband.nimbus.deploys.window_repair import advise_repair, find_blame
 from rainband.nimbus.entries import TopologyEntry, TopologyRow
-from rainband.nimbus.reporting.plan_traits import terms_of
+from rainband.nimbus.reporting.plan_traits import acked_when, terms_of
 from rainband.nimbus.reporting.rates import Rates
 from rainband.nimbus.reporting.retired_totals import RetiredTotals, edges_with, streams_with
 from rainband.nimbus.reporting.tallies import with_tallies
@@ -119,6 +119,7 @@ class TopologyStatistics:
             status=entry.shown_status,
             emitted=acked + failed + pending + lost,
             acked=acked,
+            acked_when=acked_when(entry.plan),
             failed=failed,
             timed_out=sum(count.timed_out for count in spouts),
             replayed=sum(count.replayed for count in spouts),

@@ -86,13 +86,13 @@ const QUESTIONS = {
       h("label", null, h("span", null, "Minutes"), h("input", { name: "minutes", type: "number", min: 0, max: 1440, value: 10 }))],
   }),
   activate: ({ name }) => ({ title: `Activate ${name}`, text: "Spouts resume where they left off." }),
-  deactivate: ({ name, pending }) => ({
+  deactivate: ({ name, pending }, plan) => ({
     title: `Deactivate ${name}`,
-    text: `Spouts pause, and in-flight rows (${number(pending)}) complete. The workers keep running.`,
+    text: `Spouts pause, and in-flight rows${keepsState(plan) ? "" : ` (${number(pending)})`} complete. The workers keep running.`,
   }),
   kill: ({ name, pending }, plan) => ({
     title: `Kill ${name}`, danger: true,
-    text: `Spouts stop, and in-flight rows (${number(pending)}) complete. Then the topology is removed, along with its ${keepsState(plan) ? "state, " : ""}versions and dead letters. This cannot be undone.`,
+    text: `Spouts stop, and in-flight rows${keepsState(plan) ? "" : ` (${number(pending)})`} complete. Then the topology is removed, along with its ${keepsState(plan) ? "state, " : ""}versions and dead letters. This cannot be undone.`,
   }),
   rebalance: (now, plan, { workers }) => ({
     title: `Rebalance ${now.name}`, text: forecast(now, workers ?? now.workers_wanted),

@@ -7,7 +7,7 @@ import { bytes, count, latency, number, rate, share } from "./format.js";
 import { Held, WRITER } from "./held.js";
 import { factsOfState } from "./state.js";
 import { withGroupings } from "./steps.js";
-import { bar, labelOf, table } from "./words.js";
+import { ackTerms, bar, delayStart, labelOf, latencyTitle, table } from "./words.js";
 
 const SHOWN = 50;
 
@@ -18,12 +18,12 @@ export function component(page, now) {
   const points = page.points().filter((point) => point.components[name]);
   const of = (field) => (point) => point.components[name][field];
   return h("section", { class: "component", "aria-label": `Component ${name}` },
-    h("header", { key: name, class: "title", ref: (header) => header.scrollIntoView({ block: "nearest" }) }, h("h2", null, labelOf(now.labels, name)), h("span", { class: "facts" }, Object.hasOwn(now.labels, name) && `component ${name}, `, factsOf(one, page.plan?.components[name])),
+    h("header", { key: name, class: "title", ref: (header) => header.scrollIntoView({ block: "nearest" }) }, h("h2", null, labelOf(now.labels, name)), h("span", { class: "facts" }, Object.hasOwn(now.labels, name) && `component ${name}, `, factsOf(one, page.plan?.components[name], delayStart(page.plan, name, now.labels))),
       page.spans(), h("a", { class: "button", href: `#/logs/${encodeURIComponent(page.name)}/${encodeURIComponent(name)}` }, "Logs"), h("a", { class: "button", href: page.link("") }, "Close")),
     page.actions.allowed && page.plan?.components[name]?.is_sink && held(page, name, now), siblings(page, now), factsOfState(one, now, page.link),
     h("div", { class: "charts" },
       chart({ title: spout ? "Rows emitted" : "Tuples executed", points, seconds: page.span, unit: rate, lines: [{ name: "", kind: "first", of: of(spout ? "emitted" : "executed") }] }),
-      chart({ title: spout ? "Latency, emit to ack" : "Execute latency", points, seconds: page.span, unit: latency, log: true, lines: [
+      chart({ title: spout ? latencyTitle(now) : "Execute latency", points, seconds: page.span, unit: latency, log: true, lines: [
         { name: "p50", kind: "first", of: of("p50_s") }, { name: "p99", kind: "second", of: of("p99_s") }] }),
       chart({ title: "Task utilization", points, seconds: page.span, unit: share, lines: [{ name: "busy", kind: "first", of: of("busy") }, { name: "blocked", kind: "waits", of: of("blocked") }] })),
     streams(now, page), tasksOf(now, name, spout), own(one),
@@ -43,16 +43,16 @@ function held(page, component, now) {
     h("h3", null, "Results", one.wanted.source && ` in ${one.wanted.source.replace(/-(rows|merge)$/, "")}`), one.view(now, page.plan.steps)));
 }
 
-function factsOf(one, planned) {
+function factsOf(one, planned, start) {
   if (!planned) return `${one.kind}, ${count(one.tasks, "task")}`;
   const { executors, type_name: type, stateful, guarantee, resources } = planned;
   const asked = Object.entries(resources).map(([name, amount]) => `${name}=${amount}`).join(" ");
-  return [one.kind, `${count(one.tasks, "task")} on ${count(executors, "executor")}`, asked && `each reserves ${asked}`, stateful && "stateful", guarantee, ...deliveryOf(one), type].filter(Boolean).join(", ");
+  return [one.kind, `${count(one.tasks, "task")} on ${count(executors, "executor")}`, asked && `each reserves ${asked}`, stateful && "stateful", guarantee, ...deliveryOf(one, start), type].filter(Boolean).join(", ");
 }
 
-function deliveryOf({ delivery, delay }) {
+function deliveryOf({ delivery, delay }, start) {
   if (!delivery) return [];
-  return [`writes ${delivery.replaceAll("-", " ")}`, delay.count > 0 && `delay p50 ${latency(delay.p50_s)} and p99 ${latency(delay.p99_s)}`];
+  return [`writes ${delivery.replaceAll("-", " ")}`, delay.count > 0 && `delay p50 ${latency(delay.p50_s)} and p99 ${latency(delay.p99_s)} from ${start}`];
 }
 
 function streams(now, { part: name, link, plan }) {
@@ -82,7 +82,7 @@ function tasksOf(now, name, spout) {
       ...(keeps ? [number(task.state?.keys ?? 0), bytes(task.state?.bytes ?? 0)] : []), key === undefined ? "" : h("span", null, h("code", null, key), ` ${share(part)}`)] };
   });
   const caption = tasks.length > SHOWN ? `The ${SHOWN} busiest of ${number(tasks.length)} tasks` : "Tasks";
-  return table(caption, ["Task", "Worker", ">Rate", ">Executed", ">Emitted", "Share", "Busy", "Blocked", spout ? ">In flight" : ">Queued", ">p99", ...(keeps ? [">Keys", ">State"] : []), "Hottest key"], rows);
+  return table(caption, ["Task", "Worker", ">Rate", ">Executed", ">Emitted", "Share", "Busy", "Blocked", spout ? `>${ackTerms(now).pending.replace(/^./, (letter) => letter.toUpperCase())}` : ">Queued", ">p99", ...(keeps ? [">Keys", ">State"] : []), "Hottest key"], rows);
 }
 
 /** The component's own metrics. */

@@ -5,10 +5,13 @@ import { byName, count, latency, number, rate, share, totals } from "./format.js
 import { verdictOf } from "./health.js";
 import { layOut } from "./layout.js";
 import { totalOut } from "./steps.js";
-import { isFinished, labelOf } from "./words.js";
+import { ackTerms, isFinished, labelOf } from "./words.js";
 
 const NODE = { width: 176, least: 156, narrow: 144, height: 102 };
 const GAP = { along: 56, least: 72, across: 16, down: 56 }; // the gaps along the flow have room for the name of a grouping
+const NAME = { letters: 14, line: 16 }; // a name of this length may need a second line
+const STREAMS = { lines: 3, letters: 24 };
+const FEEDBACK_GAP = 44; // keeps an edge that leads back, and its label, apart from the others
 const ARROW = 9;
 const LABEL = { letter: 6.4, line: 13 };
 const LANE = 14; // of the thickest edge, with the space beside it
@@ -21,7 +24,8 @@ const CELLS = 32;
 export function graph(now, width, chosen, link, erring) {
   const edges = joined(now);
   const names = Object.keys(now.components).filter((name) => now.components[name].what || !name.startsWith("__")).sort(byName);
-  const shape = shapeOf(names, edges, width);
+  const hasLongName = names.some((name) => labelOf(now.labels, name).length >= NAME.letters);
+  const shape = shapeOf(names, edges, width, NODE.height + (hasLongName ? NAME.line : 0));
   const busiest = Math.max(1e-9, ...edges.map((edge) => edge.tuples_per_s));
   const thickest = Math.max(THINNEST, 0.8 * shape.lane);
   const thickness = (edge) => (edge.isPlain ? PLAIN : THINNEST + (thickest - THINNEST) * Math.sqrt(edge.tuples_per_s / busiest));
@@ -33,7 +37,7 @@ export function graph(now, width, chosen, link, erring) {
   const style = { height: `${shape.height}px`, width: `${shape.width}px`, zoom: shape.zoom };
   return h("div", { class: shape.down ? "graph down" : "graph", style },
     h("svg", { width: shape.width, height: shape.height, "aria-hidden": "true" },
-      edges.map((edge, index) => line(edge, paths[index], arrowOf(shape, routes[index], thickness(edge)), thickness(edge), now.labels)),
+      edges.map((edge, index) => line(edge, paths[index], arrowOf(shape, routes[index], thickness(edge)), thickness(edge), now.labels, leadsBack(shape, index))),
       h("path", { key: "flow", class: "flow", d: flowing })),
     groupingLabels(shape, edges, routes, thickness),
     names.map((name) => node(now, name, tasks.get(name) ?? [], shape, chosen.includes(name), link(name), erring.has(name))));
@@ -58,61 +62,67 @@ function joined(now) {
 
 let known = { key: "" };
 
-/** The layout. It is cached, because it depends only on the components and the width. */
-function shapeOf(names, edges, width) {
+/** The layout. It is cached, because it depends only on the plan and the width. `tall` is the height of a node. */
+function shapeOf(names, edges, width, tall) {
   const pairs = edges.map((edge) => [edge.source, edge.target]);
-  const key = JSON.stringify([names, pairs, width]);
+  const streams = edges.map(streamsOf);
+  const key = JSON.stringify([names, pairs, streams, width, tall]);
   if (known.key === key) return known;
   const most = Math.max(1, ...[0, 1].flatMap((end) => [...Map.groupBy(pairs, (pair) => pair[end]).values()].map((group) => group.length)));
   const laneOn = (side) => Math.min(LANE, (side - 14) / most); // all edges of a component must fit on its side
-  const lane = laneOn(NODE.height);
-  const flat = layOut(names, pairs, { size: NODE.height, gap: GAP.across, widest: 6, lane });
-  const least = flat.layers * NODE.least + (flat.layers - 1) * GAP.least;
+  const lane = laneOn(tall);
+  const flat = layOut(names, pairs, { size: tall, gap: GAP.across, widest: 6, lane });
+  const gap = Math.max(GAP.least, ...streams.flat().map((name) => Math.min(STREAMS.letters, name.length) * LABEL.letter + 2 * ARROW));
+  const gapDown = GAP.down + 2 * LABEL.line * Math.max(0, ...streams.map((names) => Math.min(STREAMS.lines, names.length)));
+  const least = flat.layers * NODE.least + (flat.layers - 1) * gap;
   // Shrink a little before changing the direction, but not so much that the text cannot be read.
   const zoom = Math.min(1, width / least);
-  known = zoom >= SMALLEST ? { ...flat, ...sideways(flat, Math.max(width, least)), zoom, lane } : downwards(names, pairs, width, laneOn(NODE.narrow));
-  known.key = key;
-  return known;
+  known = zoom >= SMALLEST ? { ...flat, ...sideways(flat, Math.max(width, least), gap), zoom, lane } : downwards(names, pairs, width, laneOn(NODE.narrow), tall, gapDown);
+  return Object.assign(known, { key, tall });
 }
 
-function sideways(found, width) {
+function sideways(found, width, leastGap) {
   const gaps = Math.max(1, found.layers - 1);
-  const node = Math.min(NODE.width, (width - gaps * GAP.least) / found.layers);
-  const gap = Math.min(2.4 * GAP.along, (width - found.layers * node) / gaps);
+  const node = Math.min(NODE.width, (width - gaps * leastGap) / found.layers);
+  const gap = Math.min(Math.max(leastGap, 2.4 * GAP.along), (width - found.layers * node) / gaps);
   const step = node + gap;
   return { down: false, node, step, width: found.layers * node + (found.layers - 1) * gap, height: found.breadth };
 }
 
 /** On a narrow screen the flow goes down, with few components per row. If that is too wide even when shrunk, it can be scrolled. */
-function downwards(names, pairs, width, lane) {
+function downwards(names, pairs, width, lane, tall, gap) {
   const widest = Math.max(2, Math.floor(width / 170));
   const most = Math.min(NODE.width, (width - 30) / widest - 10);
   const layOutAt = (node) => ({ ...layOut(names, pairs, { size: node, gap: 10, widest, lane, room: width }), node });
   const found = [most, NODE.narrow].map(layOutAt).find(({ breadth }) => breadth <= width) ?? layOutAt(NODE.narrow);
-  const step = NODE.height + GAP.down;
+  const step = tall + gap;
   const zoom = Math.max(SMALLEST, Math.min(1, width / found.breadth));
-  return { ...found, down: true, step, zoom, lane, width: found.breadth, height: found.layers * step - GAP.down };
+  return { ...found, down: true, step, zoom, lane, width: found.breadth, height: found.layers * step - gap };
 }
 
 /** The middle of a place, as [x, y]. */
 function middle(shape, { layer, at }) {
   const along = layer * shape.step;
-  return shape.down ? [at, along + NODE.height / 2] : [along + shape.node / 2, at];
+  return shape.down ? [at, along + shape.tall / 2] : [along + shape.node / 2, at];
 }
+
+const leadsBack = (shape, index) => shape.ways[index].at(-1).layer < shape.ways[index][0].layer;
 
 /** The offset of each edge from the middle of its components' sides, so that thick edges do not overlap. */
 function portsOf(shape, edges, thickness) {
   const ends = edges.map(() => [0, 0]);
-  for (const [end, side] of [[0, "source"], [1, "target"]]) {
-    const groups = Map.groupBy(edges.keys(), (index) => edges[index][side]);
+  for (const side of [0, 1]) {
+    const endOf = (index) => (leadsBack(shape, index) ? 1 - side : side); // feedback leaves where other edges arrive
+    const groups = Map.groupBy(edges.keys(), (index) => edges[index][endOf(index) ? "target" : "source"]);
     for (const group of groups.values()) {
-      const next = (index) => shape.ways[index].at(end ? -2 : 1).at;
-      const sorted = group.sort((a, b) => next(a) - next(b));
-      const gap = 0.2 * shape.lane;
+      const next = (index) => shape.ways[index].at(endOf(index) ? -2 : 1).at;
+      const sorted = group.sort((a, b) => next(a) - next(b) || leadsBack(shape, a) - leadsBack(shape, b));
+      const spare = ((shape.down ? shape.node : shape.tall) - 14) / group.length - shape.lane;
+      const gap = 0.2 * shape.lane + (group.some((index) => leadsBack(shape, index)) ? Math.max(0, Math.min(FEEDBACK_GAP, spare)) : 0);
       const total = sorted.reduce((sum, index) => sum + thickness(edges[index]) + gap, -gap);
       let at = -total / 2;
       for (const index of sorted) {
-        ends[index][end] = at + thickness(edges[index]) / 2;
+        ends[index][endOf(index)] = at + thickness(edges[index]) / 2;
         at += thickness(edges[index]) + gap;
       }
     }
@@ -123,7 +133,7 @@ function portsOf(shape, edges, thickness) {
 /** The `points` of an edge, up to the base of its arrow, and the `tip` of the arrow. */
 function routeOf(shape, index, [leaves, arrives]) {
   const way = shape.ways[index];
-  const half = (shape.down ? NODE.height : shape.node) / 2;
+  const half = (shape.down ? shape.tall : shape.node) / 2;
   const forward = way.at(-1).layer >= way[0].layer ? 1 : -1;
   const points = way.flatMap((place, position) => {
     const [x, y] = middle(shape, place);
@@ -138,9 +148,15 @@ function routeOf(shape, index, [leaves, arrives]) {
 
 function arrowOf(shape, { points, tip }, thickness) {
   const [x, y] = points.at(-1);
-  const half = thickness / 2 + 3.5;
+  const half = thickness / 2 + 5;
   const corners = shape.down ? [[x - half, y], [x + half, y]] : [[x, y - half], [x, y + half]];
   return [tip, ...corners].map((corner) => corner.map(round)).join(" ");
+}
+
+/** The names of an edge's streams, unless it only has the default one. */
+function streamsOf({ streams }) {
+  const names = [...new Set(streams.map(({ stream }) => stream ?? "default"))];
+  return names.every((name) => name === "default") ? [] : names;
 }
 
 /** Of several streams, only those that have carried tuples are named. The spaces let a label wrap. */
@@ -150,25 +166,30 @@ function groupingsOf({ streams }) {
   return [...groupings].map((grouping) => grouping.replace(/^\w+/, (kind) => kind.replaceAll("_", " ")).replace("(", " (")).join(", ");
 }
 
-/** The grouping of each edge, in the gap before its target. A label moves aside if another one is in its place. */
+/** The streams and the grouping of each edge, in the gap before its target. A label moves aside if another one is in its place. */
 function groupingLabels(shape, edges, routes, thickness) {
   const room = shape.down ? shape.node : shape.step - shape.node - ARROW;
   const placed = [];
   const overlaps = (a, b) => Math.abs(a.x - b.x) < (a.width + b.width) / 2 && Math.abs(a.y - b.y) < (a.height + b.height) / 2;
   edges.forEach((edge, index) => {
-    const text = groupingsOf(edge);
+    const isFeedback = leadsBack(shape, index);
+    const grouping = (isFeedback ? `${shape.down ? "↑" : "←"}\u00a0` : "") + groupingsOf(edge);
+    const names = streamsOf(edge);
+    const streams = names.length > STREAMS.lines ? [...names.slice(0, STREAMS.lines - 1), `${names.length - STREAMS.lines + 1} more`] : names;
+    const text = [names.join(", "), grouping].filter(Boolean).join(": ");
     if (!text) return;
     const [[x1, y1], [x2, y2]] = routes[index].points.slice(-2);
-    const length = text.length * LABEL.letter;
-    const height = LABEL.line * (length > room ? 2 : 1);
-    const lift = shape.down ? 0 : (height + thickness(edge)) / 2 + 2;
-    const wanted = { text, x: (x1 + x2) / 2, y: (y1 + y2) / 2 - lift, width: Math.min(room, length), height, key: JSON.stringify([edge.source, edge.target]) };
+    const length = Math.max(...[grouping, ...streams].map((line) => line.length)) * LABEL.letter;
+    const height = LABEL.line * (streams.length + (grouping.length * LABEL.letter > room ? 2 : 1));
+    const lift = shape.down ? 0 : ((height + thickness(edge)) / 2 + 2) * (isFeedback ? -1 : 1);
+    const wanted = { text, streams, grouping, isFeedback, x: (x1 + x2) / 2, y: (y1 + y2) / 2 - lift, width: Math.min(room, length), height, key: JSON.stringify([edge.source, edge.target]) };
     if (placed.some((other) => other.text === text && overlaps(wanted, other))) return;
-    const places = [0, -1, 1, -2, 2].map((lines) => ({ ...wanted, y: wanted.y + lines * (LABEL.line + 1) }));
+    const places = [0, -1, 1, -2, 2, -3, 3].map((lines) => ({ ...wanted, y: wanted.y + lines * (LABEL.line + 1) }));
     placed.push(places.find((place) => !placed.some((other) => overlaps(place, other))) ?? wanted);
   });
-  return placed.map(({ key, text, x, y }) =>
-    h("small", { key, class: "grouping", title: text, style: { left: `${round(x)}px`, top: `${round(y)}px`, "max-width": `${round(room)}px` } }, text));
+  return placed.map(({ key, text, streams, grouping, isFeedback, x, y }) =>
+    h("small", { key, class: isFeedback ? "edge-label feedback" : "edge-label", title: text, style: { left: `${round(x)}px`, top: `${round(y)}px`, "max-width": `${round(room)}px` } },
+      streams.map((name) => h("b", null, name)), h("span", { class: "grouping" }, grouping)));
 }
 
 function pathOf(shape, points) {
@@ -183,12 +204,12 @@ function pathOf(shape, points) {
 
 const round = (value) => Math.round(value * 10) / 10;
 
-function line(edge, path, arrow, thickness, labels) {
+function line(edge, path, arrow, thickness, labels, isFeedback) {
   const [source, target] = [labelOf(labels, edge.source), labelOf(labels, edge.target)];
   const waits = edge.blocked >= 0.005 ? `, backpressure ${share(edge.blocked)} of the time` : "";
   const title = `${source} → ${target}${edge.isPlain ? "" : `: ${rate(edge.tuples_per_s)}${waits}; ${latency(edge.queued.p50_s)} in the queue`}`;
   const style = { "--waits-part": `${Math.round(100 * edge.blocked ** 0.6)}%`, "stroke-width": `${round(thickness)}px` };
-  return h("g", { key: `${edge.source} ${edge.target}`, class: edge.tuples_per_s > 0 ? "edge" : "edge quiet", style },
+  return h("g", { key: `${edge.source} ${edge.target}`, class: `edge${edge.tuples_per_s > 0 ? "" : " quiet"}${isFeedback ? " feedback" : ""}`, style },
     h("path", { d: path }), h("polygon", { points: arrow }), h("title", null, title));
 }
 
@@ -204,23 +225,29 @@ function node(now, name, tasks, shape, chosen, href, errs) {
   const soFar = one.what ? one.flow?.totals ?? "" : totals(spout ? null : one.executed, one.delivery ? null : totalOut(now, name));
   const isStill = ["static", "lookup"].includes(one.what);
   const pending = tasks.reduce((sum, task) => sum + task.pending, 0);
-  const waiting = spout ? `${number(pending)} in flight` : `${number(one.queued)} queued`;
+  const waiting = spout ? `${number(pending)} ${ackTerms(now).pending}` : `${number(one.queued)} queued`;
   const lag = one.lag === null || one.lag === undefined ? "" : `lag ${number(one.lag)}`;
   const label = `${labelOf(now.labels, name)}, ${one.what ?? one.kind}${verdict ? `, ${verdict}` : ""}: ${flow}, ${soFar && `${soFar}, `}${share(busy)} busy, ${share(one.blocked)} blocked, ${waiting}${one.flow ? `. ${one.flow.title}` : ""}`;
+  const loops = now.edges.filter((edge) => edge.source === name && edge.target === name).map((edge) => edge.stream).join(", ");
   const marks = [blamed && "blamed", verdict, chosen && "chosen", spout && "spout"].filter(Boolean).join(" ");
-  const style = { left: `${round(x - shape.node / 2)}px`, top: `${round(y - NODE.height / 2)}px`, width: `${round(shape.node)}px`, height: `${NODE.height}px` };
+  const style = { left: `${round(x - shape.node / 2)}px`, top: `${round(y - shape.tall / 2)}px`, width: `${round(shape.node)}px`, height: `${shape.tall}px` };
   return h("a", { key: name, class: `node ${marks}`, href, style, "aria-label": label, "aria-current": chosen, title: label },
     h("strong", null, named(labelOf(now.labels, name))),
     h("div", { class: "vitals" }, !isStill && ring(busy, one.blocked),
       h("span", null, flow, h("small", null, !isStill && waiting), h("small", { class: "lag" }, lag))),
     h("small", { class: "totals" }, soFar),
     tasks.length > 1 && !spout && !one.what && strip(tasks),
+    loops && h("b", { class: "loop", title: `Subscribes to its own stream: ${loops}` }, `↻ ${loops}`),
     one.errors > 0 && h("b", { class: errs ? "alarm" : "alarm old", title: "Errors so far" }, count(one.errors, "error")));
 }
 
-/** A long name is shortened in the middle, because names often differ at the end. */
+/** A long name can wrap, at a separator if possible. One that is too long for two lines keeps its end, where names often differ. */
 function named(name) {
-  return name.length < 14 ? name : [h("span", null, name.slice(0, -7)), h("span", null, name.slice(-7))];
+  if (name.length < NAME.letters) return name;
+  const least = name.length - NAME.letters;
+  const breaks = [...name.matchAll(/[-_. ]|[a-z](?=[A-Z])/g)].map(({ index }) => index + 1);
+  const at = breaks.findLast((index) => least <= index && index <= NAME.letters) ?? Math.max(least, Math.ceil(name.length / 2));
+  return [h("span", null, name.slice(0, at)), h("span", null, name.slice(at))];
 }
 
 /** A ring with the busy and the waiting share of the time, and the larger of the two as a number. */

@@ -27,7 +27,7 @@ export function sentences(now) {
     scaling && h("p", { class: "cure" }, words(sentence(`Last scaling decision: ${scaling}`), null, link, labels)));
 }
 
-export function cureOf({ name, labels }, { cure, hint, component, rollback_to: version }) {
+export function cureOf({ name, labels }, { cure, hint, component, rollback_to: version, rollback_with_state: withState }) {
   const late = hint?.arguments.includes("--late");
   const [text, href] = {
     errors: ["See the errors", linkOf(name, component)],
@@ -35,9 +35,9 @@ export function cureOf({ name, labels }, { cure, hint, component, rollback_to: v
     "dead-letters": [late ? "See the late rows" : "See the dead letters", lettersOf(name, late)],
   }[hint?.command] ?? [];
   const advice = text || hint?.command === "checkpoints" ? hint.advice : cure; // this page lists the checkpoints
-  const rollback = `#/versions/${encodeURIComponent(name)}/${version}`;
+  const rollback = `#/versions/${encodeURIComponent(name)}/${version}${withState ? "-with-state" : ""}`;
   return cure && h("p", { class: "cure" }, words(advice, null, null, labels),
-    version > 0 && [" ", h("a", { class: "rollback", href: rollback }, `Roll back to version ${version}`), " · "],
+    version > 0 && [" ", h("a", { class: "rollback", href: rollback }, `Roll back to version ${version}${withState ? " with its state" : ""}`), text && " · "],
     text && [advice && " ", h("a", { href }, text)]);
 }
 

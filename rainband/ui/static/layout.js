@@ -53,7 +53,9 @@ function withoutCycles(nodes, edges) {
     }
     state.set(name, "done");
   };
-  for (const name of nodes) if (!state.has(name)) visit(name);
+  // From the spouts first, so that the reversed edge is the one that leads back.
+  const targets = new Set(edges.map(([, target]) => target));
+  for (const name of [...nodes.filter((name) => !targets.has(name)), ...nodes]) if (!state.has(name)) visit(name);
   return result.map((edge) => edge);
 }
 

@@ -2,7 +2,7 @@
 
 import { h } from "./dom.js";
 import { count, dayAndClock, number } from "./format.js";
-import { latenessAdvice, lettersOf } from "./health.js";
+import { cureOf, latenessAdvice, lettersOf } from "./health.js";
 import { Requested, Stream, tell } from "./live.js";
 import { labelOf, linkOf, problem, tabs, words } from "./words.js";
 
@@ -69,11 +69,13 @@ export class LettersPage {
     const { warning, failed, busy } = this.asked;
     const chosen = Object.values(this.stream.now?.components ?? {}).filter((one) => !this.component || one.component === this.component);
     const lateFor = [...new Set(chosen.flatMap((one) => one.replays_late_for.filter((name) => name !== one.component)))];
+    const repair = this.stream.now?.window_repair;
     const mayBeLate = chosen.some((one) => one.replays_late_for.includes(one.component));
     return h("dialog", { key: "replay", ref: (element) => element.showModal(), onclose: () => this.ask(null), "aria-label": "Replay dead letters" },
       h("h2", null, `Replay ${count(found?.kept ?? 0, "dead letter")}`),
       h("p", null, "Each row is sent once to the component that dead-lettered it. Deploy your fix first: a row that fails again becomes a new dead letter."),
       lateFor.length > 0 && h("p", { class: "advice" }, words(`Rows behind the watermark will be late for ${lateFor.map((name) => `\`${name}\``).join(", ")}. They are then stored as late rows, which cannot be replayed.`, null, null, this.stream.now.labels)),
+      (mayBeLate || lateFor.length > 0) && repair && cureOf(this.stream.now, { cure: repair.advice, rollback_to: repair.rollback_to, rollback_with_state: true }),
       mayBeLate && h("label", { class: "choice" }, h("input", { type: "checkbox", name: "out-of-order", checked: this.outOfOrder, disabled: !!busy, onchange: () => { this.outOfOrder = !this.outOfOrder; this.draw(); } }),
         h("span", null, h("strong", null, "Process late rows out of order"), h("small", null, "Only for bolts with in_order. Otherwise, a row that is late for its component stays a dead letter."))),
       h("p", { class: "facts" }, "In a terminal: ", h("code", null, `rainband dead-letters ${this.name}${this.component && ` --component ${this.component}`} --replay${this.outOfOrder ? " --out-of-order" : ""}`)),

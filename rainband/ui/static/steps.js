@@ -99,5 +99,5 @@ export function asSteps(now, steps) {
   const findings = steps.flatMap((step) => (findingOf(now, step) ? [{ ...findingOf(now, step), component: step.name }] : []));
   const tasks = steps.flatMap((step) => now.tasks.filter((task) => step.components.includes(task.component)).map((task) => ({ ...task, component: step.name })));
   const blamed = steps.findLast((step) => step.components.includes(now.diagnosis.component));
-  return { components, edges, tasks, labels: {}, health: { findings }, diagnosis: { ...now.diagnosis, component: blamed?.name } };
+  return { components, edges, tasks, acked_when: now.acked_when, checkpoints: now.checkpoints, labels: {}, health: { findings }, diagnosis: { ...now.diagnosis, component: blamed?.name } };
 }

@@ -4,7 +4,7 @@ import { h } from "./dom.js";
 import { duration, latency, number, rate } from "./format.js";
 import { verdict } from "./health.js";
 import { poll } from "./live.js";
-import { linkOf, problem, status, words } from "./words.js";
+import { ackTerms, linkOf, problem, status, words } from "./words.js";
 
 export class TopologiesPage {
   constructor(_, draw) {
@@ -35,7 +35,8 @@ function nothing() {
 
 function row(one) {
   const worst = one.health?.findings[0];
-  const facts = [["emitted", number(one.emitted)], ["acked", number(one.acked)], ["throughput", rate(one.acked_per_s)], ["p99", latency(one.latency.p99_s)], ["in flight", number(one.pending)], ["failed", number(one.failed)], ["errors", number(one.errors)],
+  const terms = ackTerms(one);
+  const facts = [["emitted", number(one.emitted)], [terms.acked, number(one.acked)], [terms.rate, rate(one.acked_per_s)], ["p99", latency(one.latency.p99_s)], [terms.pending, number(one.pending)], ["failed", number(one.failed)], ["errors", number(one.errors)],
     ["dead letters", number(one.dead_letters)], ["late", number(one.late)], ["workers", `${one.workers_running} of ${one.workers}`], ["uptime", duration(one.uptime_s)]];
   return h("li", { key: one.topology_id },
     h("h2", null, h("a", { href: linkOf(one.name) }, one.name), one.health && verdict(one.health), status(one)),

@@ -15,7 +15,7 @@ import { checkpoints, timeAndState } from "./state.js";
 import { asSteps, SHARED, totalOut, withGroupings, without, withTables } from "./steps.js";
 import { Tap } from "./tap.js";
 import { Trace } from "./trace.js";
-import { bar, labelOf, linkOf, problem, status, table, tabs } from "./words.js";
+import { ackTerms, bar, delayStart, labelOf, latencyTitle, linkOf, problem, status, table, tabs } from "./words.js";
 
 const LIVE_S = 600;
 const SPANS = [["5 min", 300], ["1 hour", 3600], ["1 day", 86_400]];
@@ -140,12 +140,12 @@ export class TopologyPage {
     return h("div", null, errorList(this.errors, now.labels),
       h("header", { class: "title" }, h("h3", null, "Over time"), this.spans()),
       h("section", { class: "charts", "aria-label": "Recent history" },
-        chart({ title: "Throughput", points, seconds: this.span, unit: rate, lines: [
-          { name: "acked", kind: "first", of: (point) => point.acked_per_s }, { name: "emitted", kind: "second", of: (point) => point.emitted_per_s }] }),
-        chart({ title: "Latency, emit to ack", points, seconds: this.span, unit: latency, log: true, heat: true, lines: [
+        chart({ title: now.checkpoints ? "Rows read" : "Throughput", points, seconds: this.span, unit: rate, lines: [
+          { name: ackTerms(now).acked, kind: "first", of: (point) => point.acked_per_s }, { name: "emitted", kind: "second", of: (point) => point.emitted_per_s }] }),
+        chart({ title: latencyTitle(now), points, seconds: this.span, unit: latency, log: true, heat: true, lines: [
           { name: "p50", kind: "first", of: (point) => point.p50_s }, { name: "p99", kind: "second", of: (point) => point.p99_s }] }),
         chart({ title: "Backlog", points, seconds: this.span, unit: number, log: now.lag !== null, lines: [
-          { name: "in flight", kind: "first", of: (point) => point.pending }, { name: "queued", kind: "waits", of: (point) => point.queued },
+          { name: ackTerms(now).pending, kind: "first", of: (point) => point.pending }, { name: "queued", kind: "waits", of: (point) => point.queued },
           ...(now.lag === null ? [] : [{ name: "source lag", kind: "second", of: (point) => point.lag }])] })),
       this.sinks(now), this.components(now), timeAndState(now, inOrder(now), this.link), checkpoints(this.checkpoints), now.probe && probe(now.probe, now.labels), workers(now), this.trace.view(now, this.link));
   }
@@ -153,9 +153,9 @@ export class TopologyPage {
   sinks(now) {
     const rows = inOrder(now).filter((name) => now.components[name].delivery).map((name) => {
       const { delivery, delay, executed, executed_per_s } = now.components[name];
-      return { key: name, cells: [h("a", { href: this.link(name), title: name }, labelOf(now.labels, name)), delivery.replaceAll("-", " "), rate(executed_per_s), number(executed), latency(delay.p50_s), latency(delay.p99_s)] };
+      return { key: name, cells: [h("a", { href: this.link(name), title: name }, labelOf(now.labels, name)), delivery.replaceAll("-", " "), rate(executed_per_s), number(executed), latency(delay.p50_s), latency(delay.p99_s), delayStart(this.plan, name, now.labels)] };
     });
-    return table("Sinks: delay from reading a row to writing its result", ["Sink", "Delivery", ">Rate in", ">Total in", ">Delay p50", ">Delay p99"], rows);
+    return table("Sinks: delay until a result is written", ["Sink", "Delivery", ">Rate in", ">Total in", ">Delay p50", ">Delay p99", "Delay starts"], rows);
   }
 
   components(now) {
@@ -181,8 +181,8 @@ function ledger(now) {
   const entry = (value, name, kind) => h("div", { class: kind }, h("dd", null, value.toLocaleString("en-US")), h("dt", null, name));
   const kept = (value, name, late) => (value ? entry(value, h("a", { href: lettersOf(now.name, late) }, name), "bad") : entry(value, name));
   const sign = (text) => h("div", { class: "sign", "aria-hidden": "true" }, text);
-  return h("dl", { class: "ledger" }, entry(now.emitted, "emitted"), sign("="), entry(now.acked, "acked"), sign("+"),
-    entry(now.pending, "in flight"), sign("+"), entry(now.failed, "failed"), sign("+"), entry(now.lost, "lost", now.lost ? "bad" : ""),
+  return h("dl", { class: "ledger" }, entry(now.emitted, "emitted"), sign("="), entry(now.acked, ackTerms(now).acked), sign("+"),
+    entry(now.pending, ackTerms(now).pending), sign("+"), entry(now.failed, "failed"), sign("+"), entry(now.lost, "lost", now.lost ? "bad" : ""),
     h("div", { class: "apart" }), entry(queuedIn(now), "queued at bolts"), entry(now.replayed, "replayed"), kept(now.dead_letters, "dead letters", false), kept(now.late, "late", true),
     now.evicted > 0 && entry(now.evicted, "evicted", "bad"));
 }

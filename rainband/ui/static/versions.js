@@ -7,18 +7,18 @@ import { Rollback } from "./rollback.js";
 import { problem, table, tabs } from "./words.js";
 
 export class VersionsPage {
-  /** `part` is the number of a version to offer a rollback to. */
+  /** `part` is the number of a version to offer a rollback to, as in "3" or "3-with-state". */
   constructor({ name, part }, draw) {
     Object.assign(this, { name, draw, title: `${name}: versions`, versions: [], rollback: null, allowed: false, done: "" });
     this.path = `/api/topologies/${encodeURIComponent(name)}`;
-    let offered = Number(part);
+    let offered = parseInt(part, 10);
     const show = (found) => {
       Object.assign(this, found);
       const version = this.allowed && this.versions.find(({ number, ended_at }) => number === offered && ended_at);
       if (!version) return draw();
       offered = 0;
       history.replaceState(null, "", `#/versions/${encodeURIComponent(name)}/`); // or a reload would offer it again
-      this.ask(version);
+      this.ask(version, part.endsWith("-with-state"));
     };
     this.close = poll(`${this.path}/versions`, 2, ({ versions }) => show({ versions, failed: null }), (failed) => show({ failed }));
     ask("/api/me").then((me) => show({ allowed: ["operate", "deploy"].includes(me.role) }), () => {});
@@ -37,11 +37,11 @@ export class VersionsPage {
       rows.length === 1 && h("p", { class: "none" }, "Earlier versions appear here after you deploy with submit --replace."), this.rollback?.view());
   }
 
-  ask(version) {
+  ask(version, withState = false) {
     this.rollback = new Rollback(this.name, version, this.draw, (isDone) => {
       if (isDone) this.done = `Rolled back to version ${version.number}.`;
       this.rollback = null;
       this.draw();
-    });
+    }, withState);
   }
 }

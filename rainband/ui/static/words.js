@@ -18,6 +18,29 @@ export function words(text, diagnosis, link, labels) {
 /** Whether all input of an active topology has ended and been processed. */
 export const isFinished = (topology) => topology.status === "ACTIVE" && topology.drained;
 
+const ACK_TERMS = {
+  processed: { acked: "acked", pending: "in flight", rate: "throughput" },
+  saved: { acked: "checkpointed", pending: "unsaved", rate: "read rate" },
+  mixed: { acked: "checkpointed or processed", pending: "pending", rate: "read rate" },
+};
+
+/** The labels of the spouts' counts. With state, a row is usually acked by a checkpoint, while its tuples may still be queued. */
+export const ackTerms = (topology) => ACK_TERMS[topology.acked_when || (topology.checkpoints ? "saved" : "processed")];
+export const latencyTitle = (now) => (now.checkpoints ? "Processing latency" : "Latency, emit to ack");
+
+/** From when a sink's delay is measured. The time before a window fires is not part of it. */
+export function delayStart(plan, sink, labels) {
+  const starts = new Set();
+  const upstream = new Set([sink]);
+  for (const name of upstream) {
+    const component = plan?.components[name];
+    if (component?.kind === "spout") starts.add("the row is read");
+    else if (component?.waits) starts.add(`${labelOf(labels, name)} fires`);
+    else for (const edge of plan?.edges ?? []) if (edge.target === name) upstream.add(edge.source);
+  }
+  return starts.size ? `when ${[...starts].join(" or ")}` : "–";
+}
+
 /** The status of a topology, as a word and a colour. */
 export function status(topology) {
   const word = isFinished(topology) ? "finished" : topology.status.toLowerCase();
