@@ -124,8 +124,11 @@ def report_passed(
 def point_to_rollback(running: Running, note: Callable[[str], None], with_state: bool = False) -> None:
     """Say how to undo a deploy that has brought new errors already. `with_state`: it may have discarded state."""
     if error := last_error(running, only_new=True):
-        option = " --with-state" if with_state else ""
-        note(f"the new version has errors: {error}. To undo the deploy: rainband rollback {running.name}{option}")
+        advice = f"To undo the deploy: rainband rollback {running.name}{' --with-state' if with_state else ''}"
+        repair = running.statistics().window_repair
+        if repair is not None and repair.rollback_to and not repair.is_fixed:
+            advice = repair.advice
+        note(f"the new version has errors: {error}. {advice}")
 
 
 def last_error(running: Running, only_new: bool = False) -> str:

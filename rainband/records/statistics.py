@@ -436,7 +436,7 @@ class Statistics(Record, frozen=True, tag="statistics"):
     """What to do about dead letters that may be late when they are replayed, or None if there are none."""
     acked_when: str = ""
     """When a row counts as acked: once it is "processed", or once it is "saved" in a checkpoint, although its tuples
-    may still be queued. It is "mixed" if the spouts differ, and empty from a Nimbus before 0.9.0.
+    may still be queued. It is "mixed" if either may apply, and empty from a Nimbus before 0.9.0.
     """
 
 

@@ -16,6 +16,20 @@ from rainband.local.cluster import LocalCluster
 from rainband.ui.server import PageServer
 
 shop, sales, mistaken = project_module("shop"), project_module("sales"), project_module("mistaken")
+DRAW_A_LOOP = """async (width) => {
+  const [{ graph }, { render }] = await Promise.all([import("./graph.js"), import("./dom.js")]);
+  const now = await (await fetch("/api/topologies/shop")).json();
+  const long = "campaignwindowsummarizer";
+  const edge = (source, target, stream) => ({ ...now.edges[0], source, target, stream, grouping: "shuffle" });
+  const edges = [edge("seeds", "fetch", "default"), edge("fetch", long, "default"), edge(long, "fetch", "outlinks")];
+  const components = { seeds: now.components.orders, fetch: now.components.parse, [long]: now.components.parse };
+  const room = document.body.appendChild(document.createElement("div"));
+  render(room, graph({ ...now, components, edges }, width, [], () => "#", new Set()));
+  const all = (selector) => [...room.querySelectorAll(selector)];
+  const cut = all("strong span").filter((part) => part.scrollWidth > part.clientWidth).map((part) => part.innerText);
+  room.remove();
+  return [all(".edge-label.feedback").map((label) => label.title), cut];
+}"""
 
 
 @pytest.fixture(scope="module")
@@ -107,7 +121,7 @@ def test_event_time_state_and_checkpoints_are_shown(address: str, browser: Brows
     running = cluster.submit(sales.topology(workers=1))
     running.wait_running(timeout_s=120)
     browser.open(f"{address}#/topology/sales/")
-    for expected in ("sales is waiting for partition oslo", "Event time and state", "complete"):
+    for expected in ("sales is waiting for partition oslo", "Event time and state", "complete", "checkpointed"):
         browser.until_text(expected)
     browser.open(f"{address}#/topology/sales/revenue")
     browser.until_text("open windows")
@@ -180,6 +194,27 @@ def test_the_graph_connects_the_neighbors_of_a_hidden_helper(address, browser):
       return [Object.keys(now.components), now.edges.map((edge) => [edge.source, edge.target, edge.grouping])];
     })""")
     assert drawn == [["orders", "count"], [["orders", "count", "fields(key)"]]]
+
+
+def test_the_graph_shows_streams_feedback_and_long_names(address, browser):
+    browser.open(f"{address}#/cluster")
+    browser.until_text("slots in use")
+    for width, arrow in ((1200, "←"), (360, "↑")):
+        labels, cut = browser.run(f"({DRAW_A_LOOP})({width})")
+        assert labels == [f"outlinks: {arrow}\u00a0shuffle"]
+        assert cut == []
+
+
+def test_the_delay_of_a_sink_starts_at_its_window(address, browser):
+    browser.open(address)
+    browser.until_text("shop")
+    starts = browser.run("""import("./words.js").then(({ delayStart }) => {
+      const components = { orders: { kind: "spout" }, daily: { waits: true }, raw: {}, out: {} };
+      const pairs = [["orders", "raw"], ["orders", "daily"], ["daily", "out"]];
+      const edges = pairs.map(([source, target]) => ({ source, target }));
+      return ["raw", "out"].map((sink) => delayStart({ components, edges }, sink));
+    })""")
+    assert starts == ["when the row is read", "when daily fires"]
 
 
 def test_an_error_that_began_with_a_deploy_links_to_the_rollback(address, browser, cluster):

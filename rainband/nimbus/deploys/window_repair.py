@@ -52,7 +52,8 @@ def find_blame(entry: TopologyEntry, errors: Sequence[ErrorRecord], tallies: Map
 def advise_repair(entry: TopologyEntry, blame: Blame | None, late_for: set[str]) -> WindowRepair:
     """Return the advice for dead letters that would be late for the bolts in `late_for`."""
     has_windows = any(entry.plan.components[name].has_records for name in late_for)
-    harm = f"If replayed rows are late, {'closed windows' if has_windows else 'results'} stay incomplete."
+    results = "closed windows" if has_windows else "results"
+    harm = f"If replayed rows are late, {results} stay incomplete."
     if blame is None:
         return WindowRepair(harm)
     version = blame.good_version
@@ -63,11 +64,11 @@ def advise_repair(entry: TopologyEntry, blame: Blame | None, late_for: set[str])
     if obstacle := find_obstacle(old_plan, entry.plan, late_for):
         return WindowRepair(f"{harm} They cannot be recomputed, because {obstacle}.")
     advice = (
-        f"{harm} To repair the damage of version {version + 1}, read all rows since then again, with the code of "
-        f"version {version} (rainband rollback {entry.name} --with-state --to {version})."
+        f"A replay may be too late for {results}. To recompute all results since version {version + 1} was deployed, "
+        f"restore the code and state of version {version} (rainband rollback {entry.name} --with-state --to {version})."
     )
     if appending := [f"`{sink.id}`" for sink in old_plan.components.values() if sink.sink_key == ()]:
-        advice += f" {', '.join(appending)} would get duplicates."
+        advice += f" These sinks would get duplicates: {', '.join(appending)}."
     return WindowRepair(advice, rollback_to=version, is_fixed=blame.last_version != entry.row.version)
 
 

@@ -10,6 +10,7 @@ from rainband.metrics.terms import ComponentTerms, FindRefusal, SourceTerms, Ter
 from rainband.nimbus.deploys.rescaling import keeps_keys_together, most_tasks
 from rainband.topology.following import components_above, is_single_for_order
 from rainband.topology.plan import ComponentPlan, Plan
+from rainband.topology.spout_acks import spouts_awaiting_processing
 
 BATCH_TIMEOUT = "topology.batch.timeout.ms"
 
@@ -59,9 +60,12 @@ def acked_when(plan: Plan) -> str:
     """See `Statistics.acked_when`."""
     if not plan.has_state:
         return "processed"
+    waiting = spouts_awaiting_processing(plan)
+    if not waiting:
+        return "saved"
+    # The plan does not show whether the setting applies to a spout that seeks: see `acks_when_processed`.
     spouts = [component for component in plan.components.values() if component.kind == "spout"]
-    modes = {str((plan.config | spout.config).get("topology.spout.ack", "saved")) for spout in spouts}
-    return modes.pop() if len(modes) == 1 else "mixed"
+    return "processed" if all(spout.id in waiting and not spout.seeks for spout in spouts) else "mixed"
 
 
 def is_spread(component: ComponentPlan) -> bool:

@@ -9,7 +9,7 @@ import { ackTerms, isFinished, labelOf } from "./words.js";
 
 const NODE = { width: 176, least: 156, narrow: 144, height: 102 };
 const GAP = { along: 56, least: 72, across: 16, down: 56 }; // the gaps along the flow have room for the name of a grouping
-const NAME = { letters: 14, line: 16 }; // a name of this length may need a second line
+const NAME = { letters: 14, line: 16, padding: 26 }; // a name of this length may need a second line
 const STREAMS = { lines: 3, letters: 24 };
 const FEEDBACK_GAP = 44; // keeps an edge that leads back, and its label, apart from the others
 const ARROW = 9;
@@ -166,7 +166,7 @@ function groupingsOf({ streams }) {
   return [...groupings].map((grouping) => grouping.replace(/^\w+/, (kind) => kind.replaceAll("_", " ")).replace("(", " (")).join(", ");
 }
 
-/** The streams and the grouping of each edge, in the gap before its target. A label moves aside if another one is in its place. */
+/** The streams and the grouping of each edge. A label moves aside if another one is in its place. */
 function groupingLabels(shape, edges, routes, thickness) {
   const room = shape.down ? shape.node : shape.step - shape.node - ARROW;
   const placed = [];
@@ -178,10 +178,12 @@ function groupingLabels(shape, edges, routes, thickness) {
     const streams = names.length > STREAMS.lines ? [...names.slice(0, STREAMS.lines - 1), `${names.length - STREAMS.lines + 1} more`] : names;
     const text = [names.join(", "), grouping].filter(Boolean).join(": ");
     if (!text) return;
-    const [[x1, y1], [x2, y2]] = routes[index].points.slice(-2);
+    const { points } = routes[index];
+    // Edges converge before a target, so a long one names its streams where it starts.
+    const [[x1, y1], [x2, y2]] = names.length && !isFeedback ? points : points.slice(-2);
     const length = Math.max(...[grouping, ...streams].map((line) => line.length)) * LABEL.letter;
     const height = LABEL.line * (streams.length + (grouping.length * LABEL.letter > room ? 2 : 1));
-    const lift = shape.down ? 0 : ((height + thickness(edge)) / 2 + 2) * (isFeedback ? -1 : 1);
+    const lift = shape.down || (names.length && Math.abs(y2 - y1) > height) ? 0 : ((height + thickness(edge)) / 2 + 2) * (isFeedback ? -1 : 1);
     const wanted = { text, streams, grouping, isFeedback, x: (x1 + x2) / 2, y: (y1 + y2) / 2 - lift, width: Math.min(room, length), height, key: JSON.stringify([edge.source, edge.target]) };
     if (placed.some((other) => other.text === text && overlaps(wanted, other))) return;
     const places = [0, -1, 1, -2, 2, -3, 3].map((lines) => ({ ...wanted, y: wanted.y + lines * (LABEL.line + 1) }));
@@ -232,21 +234,24 @@ function node(now, name, tasks, shape, chosen, href, errs) {
   const marks = [blamed && "blamed", verdict, chosen && "chosen", spout && "spout"].filter(Boolean).join(" ");
   const style = { left: `${round(x - shape.node / 2)}px`, top: `${round(y - shape.tall / 2)}px`, width: `${round(shape.node)}px`, height: `${shape.tall}px` };
   return h("a", { key: name, class: `node ${marks}`, href, style, "aria-label": label, "aria-current": chosen, title: label },
-    h("strong", null, named(labelOf(now.labels, name))),
+    h("strong", null, named(labelOf(now.labels, name), shape.node - NAME.padding)),
     h("div", { class: "vitals" }, !isStill && ring(busy, one.blocked),
-      h("span", null, flow, h("small", null, !isStill && waiting), h("small", { class: "lag" }, lag))),
+      h("span", null, flow, h("small", null, !isStill && waiting),
+        loops ? h("small", { class: "loop", title: `Subscribes to its own stream: ${loops}` }, `↻ ${loops}`) : h("small", { class: "lag" }, lag))),
     h("small", { class: "totals" }, soFar),
     tasks.length > 1 && !spout && !one.what && strip(tasks),
-    loops && h("b", { class: "loop", title: `Subscribes to its own stream: ${loops}` }, `↻ ${loops}`),
     one.errors > 0 && h("b", { class: errs ? "alarm" : "alarm old", title: "Errors so far" }, count(one.errors, "error")));
 }
 
+const ruler = document.createElement("canvas").getContext("2d");
+
 /** A long name can wrap, at a separator if possible. One that is too long for two lines keeps its end, where names often differ. */
-function named(name) {
+function named(name, room) {
   if (name.length < NAME.letters) return name;
-  const least = name.length - NAME.letters;
+  ruler.font = `620 13px ${getComputedStyle(document.body).fontFamily}`;
+  const fits = (text) => ruler.measureText(text).width <= room;
   const breaks = [...name.matchAll(/[-_. ]|[a-z](?=[A-Z])/g)].map(({ index }) => index + 1);
-  const at = breaks.findLast((index) => least <= index && index <= NAME.letters) ?? Math.max(least, Math.ceil(name.length / 2));
+  const at = breaks.findLast((index) => fits(name.slice(0, index)) && fits(name.slice(index))) ?? Math.max(name.length - NAME.letters, Math.ceil(name.length / 2));
   return [h("span", null, name.slice(0, at)), h("span", null, name.slice(at))];
 }
 

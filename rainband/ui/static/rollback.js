@@ -8,8 +8,8 @@ import { labelOf, problem } from "./words.js";
 
 export class Rollback {
   /** `ended(done)` is called when the dialog closes, with whether the earlier `version` runs. */
-  constructor(name, version, draw, ended) {
-    Object.assign(this, { name, version, draw, ended, path: `/api/topologies/${encodeURIComponent(name)}`, withState: false, inactive: false });
+  constructor(name, version, draw, ended, withState = false) {
+    Object.assign(this, { name, version, draw, ended, path: `/api/topologies/${encodeURIComponent(name)}`, withState, inactive: false });
     this.handover = new Handover(() => this.check());
     this.check();
   }

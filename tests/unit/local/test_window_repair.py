@@ -3,14 +3,18 @@
 import asyncio
 import json
 import re
+from unittest.mock import Mock
 
 import pytest
 
 from rainband import Bolt, LocalCluster, ReliableSpout, Sink, State, TopologyBuilder, Tumbling, WindowedBolt
 from rainband.cli.dead_letters import replay_letters
+from rainband.cli.deploy_checks import point_to_rollback
+from rainband.metrics.new_errors import Blame, Deploy
+from rainband.nimbus.deploys.window_repair import advise_repair, find_blame
+from rainband.records.tallies import Tally
 from rainband.sinks import PrintSink
 
-pytestmark = pytest.mark.slow
 PER_S = 12
 VIEWS = {}
 COMMAND = re.compile(r"rainband rollback ads --with-state --to (\d+)")
@@ -83,19 +87,23 @@ class Table(Sink):
         VIEWS.update({tup["start"]: tup["views"] for tup in tups})
 
 
+def ads(bug=None, every=3, spout=Log, window_bug=False, has_window=True):
+    builder = TopologyBuilder("ads", config={"topology.checkpoint.interval.secs": 1})
+    builder.set_spout("events", spout())
+    builder.set_bolt("parse", Parse(bug, every)).shuffle_grouping("events")
+    builder.set_bolt("archive", PrintSink()).global_grouping("parse")
+    if has_window:
+        builder.set_bolt("views", Views(window_bug)).global_grouping("parse")
+        builder.set_bolt("table", Table()).global_grouping("views")
+    return builder.create_topology()
+
+
 class Job:
     def __init__(self, cluster):
         self.cluster = cluster
 
-    def deploy(self, bug=None, every=3, spout=Log, window_bug=False, has_window=True, seconds=4, **options):
-        builder = TopologyBuilder("ads", config={"topology.checkpoint.interval.secs": 1})
-        builder.set_spout("events", spout())
-        builder.set_bolt("parse", Parse(bug, every)).shuffle_grouping("events")
-        builder.set_bolt("archive", PrintSink()).global_grouping("parse")
-        if has_window:
-            builder.set_bolt("views", Views(window_bug)).global_grouping("parse")
-            builder.set_bolt("table", Table()).global_grouping("views")
-        self.running = self.cluster.submit(builder.create_topology(), replace=True, **options)
+    def deploy(self, *bug, seconds=4, drop_state=(), **options):
+        self.running = self.cluster.submit(ads(*bug, **options), replace=True, drop_state=drop_state)
         self.cluster.advance(seconds)
 
     def rollback(self, to=None, with_state=False):
@@ -123,12 +131,16 @@ def job():
         yield Job(cluster)
 
 
+@pytest.mark.slow
 def test_health_names_the_rollback_and_the_sinks_without_a_key(job):
     job.deploy(seconds=1)
     job.deploy(KeyError)
     (finding,) = job.running.statistics().health.findings
     assert (finding.rollback_to, finding.rollback_with_state) == (1, True)
-    assert "). `archive` would get duplicates." in finding.cure
+    assert "would get duplicates: `archive`." in finding.cure
+    notes = []
+    point_to_rollback(job.running, notes.append)
+    assert COMMAND.findall(notes[0]) == ["1"]
     job.follow(finding.cure)
 
 
@@ -142,6 +154,7 @@ LATER_STEPS = {
 
 
 @pytest.mark.parametrize("step", LATER_STEPS)
+@pytest.mark.slow
 def test_the_advice_outlives_the_bad_version(job, step, capsys):
     job.deploy(seconds=1)
     job.deploy(KeyError)
@@ -152,6 +165,7 @@ def test_the_advice_outlives_the_bad_version(job, step, capsys):
     job.follow(capsys.readouterr().err)
 
 
+@pytest.mark.slow
 def test_rows_that_are_late_for_their_own_bolt_get_the_advice(job, capsys):
     job.deploy(seconds=1)
     job.deploy(window_bug=True)
@@ -162,6 +176,7 @@ def test_rows_that_are_late_for_their_own_bolt_get_the_advice(job, capsys):
 
 
 @pytest.mark.parametrize(("every", "is_fixed", "version"), [(3, True, "3"), (30, False, "2")])
+@pytest.mark.slow
 def test_a_fixed_bug_or_a_few_bad_rows_do_not_lead_further_back(job, every, is_fixed, version):
     job.deploy(seconds=1)
     job.deploy(KeyError, every)
@@ -171,33 +186,46 @@ def test_a_fixed_bug_or_a_few_bad_rows_do_not_lead_further_back(job, every, is_f
     assert COMMAND.findall(job.advice()) == [version]
 
 
-@pytest.mark.parametrize(
-    ("spout", "had_window", "reason"),
-    [
-        (Feed, True, "`events` cannot read rows again"),
-        (Slot, True, "`events` cannot read rows again"),
-        (Undated, True, "would get a new time"),
-        (Log, False, "does not compute them"),
-    ],
-)
-def test_no_rollback_with_state_is_advised_if_it_cannot_help(job, spout, had_window, reason):
-    job.deploy(spout=spout, has_window=had_window, seconds=1)
-    job.deploy(KeyError, spout=spout)
+@pytest.mark.slow
+def test_windows_stay_incomplete_if_the_spout_cannot_go_back(job):
+    job.deploy(spout=Feed, seconds=1)
+    job.deploy(KeyError, spout=Feed)
     for advice in (job.advice(), job.running.replay_dead_letters(force=True).advice):
         assert "closed windows stay incomplete" in advice
-        assert reason in advice
         assert "--with-state" not in advice
 
 
-def test_a_version_that_is_no_longer_kept_is_not_advised(job):
-    job.deploy(seconds=1)
-    job.deploy(KeyError)
-    for _ in range(5):
-        job.deploy(seconds=0.5)
-    assert job.running.replay_dead_letters(force=True).advice.endswith("the state of version 1 is not kept.")
+@pytest.mark.parametrize(
+    ("old", "new", "kept", "reason"),
+    [
+        ({"spout": Feed}, {}, {}, "`events` cannot read rows again"),
+        ({}, {"spout": Slot}, {}, "`events` cannot read rows again"),
+        ({}, {"spout": Undated}, {}, "would get a new time"),
+        ({"has_window": False}, {}, {}, "does not compute them"),
+        ({}, {}, {"savepoint": None}, "the state of version 1 is not kept"),
+        ({}, {}, {"version": Mock(number=2)}, "the state of version 1 is not kept"),
+    ],
+)
+def test_no_rollback_is_advised_if_it_cannot_help(old, new, kept, reason):
+    earlier = Mock(**{"version": Mock(number=1), "plan": ads(**old).plan.encode(), **kept})
+    entry = Mock(plan=ads(**new).plan, row=Mock(earlier=[earlier]))
+    repair = advise_repair(entry, Blame(1, 2, 50, ()), {"views"})
+    assert repair.rollback_to == 0
+    assert reason in repair.advice
+
+
+@pytest.mark.parametrize(
+    ("component", "is_new", "total", "is_blamed"),
+    [("parse", True, 6, True), ("parse", False, 6, False), ("parse", True, 5, False), ("table", True, 6, False)],
+)
+def test_only_new_errors_with_new_dead_letters_above_a_window_are_blamed(component, is_new, total, is_blamed):
+    entry = Mock(plan=ads().plan, row=Mock(deploy=Deploy(0.0, rollback_to=1, letters_before={component: 5})))
+    error = Mock(component=component, is_new=is_new, error="KeyError", cause="")
+    assert bool(find_blame(entry, [error], {component: Tally(dead_letters=total)})) == is_blamed
 
 
 @pytest.mark.parametrize("starts_over", [False, True])
+@pytest.mark.slow
 def test_a_repair_ends_the_blame_although_old_dead_letters_remain(job, starts_over):
     job.deploy(ValueError, every=10)
     job.deploy(KeyError)
@@ -208,6 +236,7 @@ def test_a_repair_ends_the_blame_although_old_dead_letters_remain(job, starts_ov
     assert job.running.statistics().window_repair.rollback_to == 0
 
 
+@pytest.mark.slow
 def test_without_a_window_a_plain_rollback_is_enough(job):
     job.deploy(has_window=False, seconds=1)
     job.deploy(KeyError, has_window=False)
