@@ -11,6 +11,7 @@ import sys
 from collections import namedtuple
 from importlib import import_module
 from importlib.machinery import PathFinder
+from pathlib import Path
 
 LINUX_NAMES = {
     "fcntl": "F_GETPIPE_SZ F_SETPIPE_SZ",
@@ -25,6 +26,7 @@ LINUX_NAMES = {
 }
 PROJECT_MODULES = ("rainband", "benchmarks", "kit.", "tests.", "unit.", "test_")
 FILE_EVENTS = frozenset({"open", "os.listdir", "os.scandir"})
+LINUX_FOLDERS = ("/proc", "/sys/")
 Memory = namedtuple("Memory", "rss vms")
 
 
@@ -46,7 +48,7 @@ def fail_with(number):
 
 def refuse_linux_calls(event, arguments):
     if event in FILE_EVENTS:
-        if str(arguments[0]).startswith(("/proc", "/sys/")) and is_project_code(sys._getframe().f_back):
+        if str(arguments[0]).startswith(LINUX_FOLDERS) and is_project_code(sys._getframe().f_back):
             fail_with(errno.ENOENT)
     elif event == "socket.bind" and arguments[1]:
         start = arguments[1][0]
@@ -54,6 +56,10 @@ def refuse_linux_calls(event, arguments):
             fail_with(errno.ENOENT)
         if str(start).startswith("127.") and start != "127.0.0.1":
             fail_with(errno.EADDRNOTAVAIL)
+
+
+def exists_on_macos(path, exists=Path.exists, **options):
+    return not str(path).startswith(LINUX_FOLDERS) and exists(path, **options)
 
 
 def restrict_psutil(psutil):
@@ -91,6 +97,7 @@ if sys.platform == "linux":
             vars(import_module(module_name)).pop(linux_name, None)
     if hasattr(os, "process_cpu_count"):
         os.process_cpu_count = os.cpu_count
+    Path.exists = exists_on_macos
     select.PIPE_BUF = 512
     import_module("selectors").DefaultSelector = import_module("selectors").PollSelector
     sys.meta_path.insert(0, PsutilHook())
