@@ -130,7 +130,9 @@ class AsyncDRPCClient:
         head = "\r\n".join([f"POST {path} HTTP/1.1", *map(": ".join, headers.items()), "", ""])
         with server.named_in_errors():
             async with asyncio.timeout(timeout_s + GRACE_S):
-                reader, writer = await asyncio.open_connection(server.host, server.port, ssl=server.tls)
+                reader, writer = await asyncio.open_connection(
+                    server.host, server.port, ssl=server.tls, happy_eyeballs_delay=0.25
+                )
                 with contextlib.closing(writer):
                     writer.write(head.encode() + body)
                     received = io.BytesIO(await reader.read())

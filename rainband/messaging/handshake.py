@@ -54,9 +54,14 @@ def handshake_fails(context: Context, address: str, keys: Keys) -> bool:
     """Whether the server at `address` aborts the handshake."""
     from zmq.utils.monitor import recv_monitor_message  # it imports asyncio, which would slow every command's start
 
+    try:
+        with posix.create_connection(split_address(address), timeout=LOOK_S) as connection:
+            host, port = connection.getpeername()[:2]  # libzmq would try only one of a name's addresses
+    except OSError:
+        return False
     socket = make_socket(context, zmq.DEALER, keys, server=False, high_water=1, bytes_max=1)
     with socket, socket.get_monitor_socket(FAILED | zmq.EVENT_HANDSHAKE_SUCCEEDED) as monitor:
-        socket.connect(endpoint(*split_address(address)))
+        socket.connect(endpoint(host, port))
         failed = bool(monitor.poll(poll_ms(LOOK_S)) and recv_monitor_message(monitor)["event"] & FAILED)
         socket.disable_monitor()
     return failed

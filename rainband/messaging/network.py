@@ -9,31 +9,32 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Sequence, Set
-from functools import cache
+from functools import cache, partial
 from typing import Any, Protocol
 
 import zmq
 
+from rainband.clock import SystemClock
 from rainband.errors import Refused, UsageError
 from rainband.messaging.authenticator import KeyAuthenticator
 from rainband.messaging.frames import FRAME_BYTES_MAX, Buffer
 from rainband.messaging.keys import Keys
+from rainband.messaging.outgoing import OutgoingSockets, has_host_name
 from rainband.messaging.sockets import (
     Socket,
     WakeUp,
     bind,
     check_exposure,
-    endpoint,
     make_authenticator,
     make_socket,
     new_context,
     poll_ms,
-    split_address,
 )
 
 FRAMES_QUEUED_MAX = 1024
 RECEIVE_LIMIT = 256
 UNWANTED_LOOKS = 10
+RACE_AFTER_S = 5.0  # until then, a socket that accepts no frames may only be full, and a new one would lose its queue
 LARGE_FRAME_BYTES = 128 << 10
 REUSED_BYTES = 31 << 20  # glibc adapts to blocks of up to 32 MiB
 
@@ -86,7 +87,10 @@ class ZmqNetwork:
             self._end_context()
             raise
         self.address = f"{host}:{self.port}"
-        self._out: dict[str, Socket] = {}
+        self._outgoing = OutgoingSockets(partial(self._make, zmq.PUSH, server=False))
+        self._out = self._outgoing.sockets
+        self._race_at: dict[str, float] = {}  # when to try the other family, for each address that accepts no frames
+        self._clock = SystemClock()
         self._was_large = False  # the last frame that arrived
         self._unwanted: dict[str, int] = {}
         self.watched_is_ready = True  # at the end of the last `wait`
@@ -137,23 +141,28 @@ class ZmqNetwork:
         try:
             socket.send(frame, zmq.NOBLOCK)
         except zmq.Again:
-            return False
+            return has_host_name(address) and self._try_other_family(address) and self.send(address, frame)
+        if address in self._race_at:
+            del self._race_at[address]
+            self._outgoing.end_race(address)
         return True
+
+    def _try_other_family(self, address: str) -> bool:
+        """Returns whether `address` has just been reached."""
+        now = self._clock.now()
+        if now >= self._race_at.setdefault(address, now + RACE_AFTER_S):
+            self._outgoing.start_race(address)
+        return self._outgoing.settle_race(address)
 
     def _connect(self, address: str) -> Socket | None:
         """A new socket to `address`. Returns None if the address is invalid, because peers choose their own address and
         must not be able to stop this process. Also returns None if no file descriptor is free.
         """
         try:
-            socket = self._make(zmq.PUSH, server=False)
-        except zmq.ZMQError:
-            return None
-        try:
-            socket.connect(endpoint(*split_address(address)))
+            socket = self._outgoing.connect(address)
         except (zmq.ZMQError, UsageError):
-            socket.close()
             return None
-        self._out[address] = socket
+        self._race_at[address] = self._clock.now()
         return socket
 
     def receive(self, limit: int = RECEIVE_LIMIT) -> list[Buffer]:
@@ -195,7 +204,10 @@ class ZmqNetwork:
         self._unwanted = {address: self._unwanted.get(address, 0) + 1 for address in self._out.keys() - wanted}
         for address, looks in self._unwanted.items():
             if looks >= UNWANTED_LOOKS:
-                self._out.pop(address).close()
+                self._outgoing.disconnect(address)
+                self._race_at.pop(address, None)
+        for address in list(self._outgoing.rivals):
+            self._outgoing.settle_race(address)
         for socket in self._out.values():
             socket.getsockopt(zmq.EVENTS)
 
@@ -207,9 +219,7 @@ class ZmqNetwork:
     def close(self) -> None:
         if self._context.closed:
             return
-        for socket in self._out.values():
-            socket.close()
-        self._out.clear()
+        self._outgoing.close()
         self._pull.close()
         self._bell.close()
         self._end_context()

@@ -8,6 +8,7 @@ sent once, to one connected Nimbus. It is never repeated automatically, because 
 
 from __future__ import annotations
 
+import errno
 import getpass
 import os
 import socket as posix
@@ -18,7 +19,7 @@ from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from contextvars import ContextVar
-from functools import cache
+from functools import cache, partial
 from typing import Any
 
 import msgspec
@@ -31,6 +32,7 @@ from rainband.legacy_texts import reason_of
 from rainband.messaging.decoding import decode_message
 from rainband.messaging.handshake import key_problem
 from rainband.messaging.keys import Keys
+from rainband.messaging.outgoing import OutgoingSockets
 from rainband.messaging.sockets import (
     POLL_LIMIT,
     Context,
@@ -180,9 +182,11 @@ class RpcClient:
         self._clock = SystemClock()
         self._lock = threading.RLock()
         self._context = new_context()
-        self._out: dict[str, Socket] = {}
+        limits = {"high_water": MESSAGES_QUEUED_MAX, "bytes_max": MESSAGE_BYTES_MAX}
+        self._outgoing = OutgoingSockets(partial(make_socket, self._context, zmq.DEALER, keys, server=False, **limits))
+        self._out = self._outgoing.sockets
         # In a cycle of garbage, pyzmq would end the context before its sockets, and wait for them for ever.
-        weakref.finalize(self, _close_all, self._context, self._out).atexit = False
+        weakref.finalize(self, _close_all, self._context, self._outgoing).atexit = False
         self._pushes: deque[HeartbeatWanted] = deque(maxlen=PUSHES_KEPT_MAX)
         self._number = 0
         for seed in self.seeds:
@@ -217,6 +221,9 @@ class RpcClient:
                 refusal = error_of(response) if isinstance(response, Failure) else None
                 if not isinstance(refusal, NotLeader):
                     self.leader = address
+                    for unreached in list(self._outgoing.rivals):
+                        if not self._outgoing.settle_race(unreached):
+                            self._outgoing.end_race(unreached)
                     if refusal is not None:
                         raise refusal
                     return response
@@ -236,9 +243,9 @@ class RpcClient:
         """
         if leader not in ("", address) and leader not in asked:
             self._follow(leader)
-            if self._poll([leader], zmq.POLLOUT, min(FOLLOW_S, until - self._clock.now())):
+            if self._poll([leader], min(FOLLOW_S, until - self._clock.now())):
                 return leader
-        others = self._poll([known for known in self._out if known not in asked], zmq.POLLOUT, 0.0)
+        others = self._poll([known for known in self._out if known not in asked], 0.0)
         if others:
             return others[0]
         asked.clear()
@@ -274,31 +281,22 @@ class RpcClient:
 
     def close(self) -> None:
         with self._lock:
-            _close_all(self._context, self._out)
+            _close_all(self._context, self._outgoing)
 
     # -- inside ---------------------------------------------------------------------------------------------
 
     def _connect(self, address: str) -> None:
         """Raises UsageError for an invalid address, and ClusterUnavailable if the system has no socket left."""
-        where = endpoint(*split_address(address))
         try:
-            socket = make_socket(
-                self._context, zmq.DEALER, self.keys,
-                server=False, high_water=MESSAGES_QUEUED_MAX, bytes_max=MESSAGE_BYTES_MAX,
-            )
+            self._outgoing.connect(address)
         except zmq.ZMQError as error:
-            raise ClusterUnavailable(f"cannot connect to {address}: {error.strerror}") from None
-        try:
-            socket.connect(where)
-        except zmq.ZMQError as error:
-            socket.close()
-            raise UsageError(f"cannot connect to {address}: {error.strerror}") from None
-        self._out[address] = socket
+            kind = UsageError if error.errno == errno.EINVAL else ClusterUnavailable
+            raise kind(f"cannot connect to {address}: {error.strerror}") from None
 
     def _follow(self, leader: str) -> None:
         """Use `leader` from now on. If it is not one of the seeds, it replaces the previous leader that was not."""
         for address in [a for a in self._out if a not in self.seeds and a != leader]:
-            self._out.pop(address).close()
+            self._outgoing.disconnect(address)
         if leader not in self._out:
             try:
                 self._connect(leader)
@@ -306,14 +304,26 @@ class RpcClient:
                 raise WireError(f"a Nimbus named a leader with an invalid address: {leader[:80]!r}") from error
         self.leader = leader
 
-    def _poll(self, addresses: list[str], flag: int, timeout_s: float) -> list[str]:
-        """Those of `addresses` whose sockets are ready, the leader first. Waits until at least one is ready."""
+    def _poll(self, addresses: list[str], timeout_s: float) -> list[str]:
+        """Those of `addresses` that are connected, the leader first. Waits until at least one is."""
+        if connected := self._list_connected(addresses):
+            return connected
         poller = zmq.Poller()
         for address in addresses:
-            poller.register(self._out[address], flag)
-        ready = dict(poller.poll(poll_ms(timeout_s)))
+            self._outgoing.start_race(address)
+            poller.register(self._out[address], zmq.POLLOUT)
+            if address in self._outgoing.rivals:
+                poller.register(self._outgoing.rivals[address], zmq.POLLOUT)
+        poller.poll(poll_ms(timeout_s))
+        return self._list_connected(addresses)
+
+    def _list_connected(self, addresses: list[str]) -> list[str]:
         order = sorted(addresses, key=lambda address: address != self.leader)
-        return [address for address in order if self._out[address] in ready]
+        return [
+            address
+            for address in order
+            if self._outgoing.settle_race(address) or self._out[address].poll(0, zmq.POLLOUT)
+        ]
 
     def _ask(self, address: str, payload: bytes, until: float) -> Response:
         self._drain()
@@ -367,9 +377,9 @@ class RpcClient:
         """The connected Nimbuses. If there are none at `until`, or earlier if none listens, raises `_unreachable`."""
         left = until - self._clock.now()
         patience_s = min(left, REFUSED_S)
-        ready = self._poll(list(self._out), zmq.POLLOUT, patience_s)
+        ready = self._poll(list(self._out), patience_s)
         if not ready and patience_s < left and any(_listens(seed) for seed in self.seeds):
-            ready = self._poll(list(self._out), zmq.POLLOUT, until - self._clock.now())
+            ready = self._poll(list(self._out), until - self._clock.now())
         if not ready:
             raise self._unreachable()
         return ready
@@ -381,7 +391,7 @@ class RpcClient:
         The next request goes to the next seed. Otherwise a Nimbus that accepts connections but never answers would
         block this client forever.
         """
-        self._out.pop(address).close()
+        self._outgoing.disconnect(address)
         at = len(self.seeds) - 1
         if address in self.seeds:
             with suppress(ClusterUnavailable):
@@ -418,11 +428,9 @@ def _user_and_host() -> tuple[str, str]:
     return user.encode(errors="replace").decode(), posix.gethostname()
 
 
-def _close_all(context: Context, sockets: dict[str, Socket]) -> None:
+def _close_all(context: Context, sockets: OutgoingSockets) -> None:
     if not context.closed:
-        for socket in sockets.values():
-            socket.close()
-        sockets.clear()
+        sockets.close()
         context.term()
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import os
 import socket
 from collections.abc import Iterator
 from pathlib import Path
@@ -92,7 +93,7 @@ def test_all_sockets_of_the_source_are_made_in_one_place() -> None:
     [
         (errno.EADDRINUSE, "port 80 on 127.0.0.1 is in use. Stop the process"),
         (errno.EACCES, "no permission to listen on port 80 of 127.0.0.1. Choose a port of 1024 or more"),
-        (errno.EADDRNOTAVAIL, "cannot listen on 127.0.0.1:80: Cannot assign requested address. Choose another"),
+        (errno.EADDRNOTAVAIL, f"cannot listen on 127.0.0.1:80: {os.strerror(errno.EADDRNOTAVAIL)}. Choose another"),
         (socket.EAI_NONAME, "'127.0.0.1' is not an address of this machine. Use a local address"),
     ],
 )
