@@ -40,6 +40,7 @@ class ListedRequirements:
     directory: Path
     lines: list[str] = field(default_factory=list)
     built_wheels: list[Path] = field(default_factory=list)
+    wheel_lines: list[str] = field(default_factory=list)  # their URLs, with markers
 
 
 def install_requirements(
@@ -125,7 +126,16 @@ def _add_file(listed: ListedRequirements, file: Path, script: Path, warn: Callab
     print_note(f"using the versions in {lock.file}")
     lines, local_packages = lock.split_export(export)
     listed.lines += lines
-    listed.built_wheels += [build_wheel(path) for path, marker in local_packages if is_for_this_host(marker)]
+    for path, marker in local_packages:
+        try:
+            wheel = build_wheel(path)
+        except (Refused, FileNotFoundError):
+            if is_for_this_host(marker):
+                raise
+            warn(f"{path} cannot be built here, so hosts with {marker} will lack it. Submit from such a host")
+            continue
+        listed.built_wheels.append(wheel)
+        listed.wheel_lines.append(f"{wheel.as_uri()} ; {marker}" if marker else wheel.as_uri())
 
 
 def _export_if_satisfying(lock: Lock) -> str | None:
@@ -157,7 +167,7 @@ def install_listed(listed: ListedRequirements) -> list[str]:
     from rainband.supervisor import environments
 
     pinned = environments.resolve(listed.lines, listed.directory) if listed.lines else []
-    pinned += dict.fromkeys(wheel.as_uri() for wheel in listed.built_wheels)
+    pinned += dict.fromkeys(listed.wheel_lines)
     if pinned:
         pinned += [line for line in listed.lines if line.startswith((OVERRIDDEN, EXCLUDED))]
         environment = environments.build(pinned, Path.cwd(), cache_folder() / "environments")

@@ -30,6 +30,7 @@ REQUIRE_HASHES = "--require-hashes"
 # Prefixes of the lines for packages that a uv.lock overrides or omits. Older supervisors read them as comments.
 OVERRIDDEN = "# overridden: "
 EXCLUDED = "# excluded: "
+NEEDS_HASHES = "# dependencies need hashes: "  # of a package that the client could not resolve on its platform
 BUILT_WHEELS = ".rainband-wheels"  # in the cache and in a bundle: the wheels of local packages, by their digest
 
 
@@ -144,10 +145,14 @@ def package_in(line: str) -> str:
 def with_hashes(pins: Sequence[str], lines: Sequence[str]) -> list[str]:
     """Each pin with the hashes that `lines` give for its package. uv checks them when it installs the package."""
     hashes: dict[str, set[str]] = {}
-    constraints = [line for file in map(constraints_in, lines) if file for line in split_lines(read_text(file))]
-    for line in [*lines, *constraints]:
+    for line in [*lines, *read_constraints(lines)]:
         hashes.setdefault(package_in(line), set()).update(HASH.findall(line))
     return [" --hash=".join([pin, *sorted(hashes.get(package_in(pin), ()))]) for pin in pins]
+
+
+def read_constraints(lines: Sequence[str]) -> list[str]:
+    """Return the lines of the local constraints files that `lines` name."""
+    return [line for file in map(constraints_in, lines) if file for line in split_lines(read_text(file))]
 
 
 def read_header(script: Path) -> list[str]:
@@ -203,7 +208,7 @@ def cache_folder() -> Path:
 
 def list_built_wheels(lines: Sequence[str]) -> dict[str, Path]:
     """Return the wheels of local packages that uploaded `lines` name, by their path in the upload."""
-    names = [line.removeprefix("./") for line in lines if line.startswith(f"./{BUILT_WHEELS}/")]
+    names = [line.removeprefix("./").partition(" ; ")[0] for line in lines if line.startswith(f"./{BUILT_WHEELS}/")]
     return {name: cache_folder() / name for name in names}
 
 

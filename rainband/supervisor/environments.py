@@ -24,10 +24,12 @@ from rainband.config.settings import Config
 from rainband.errors import Refused
 from rainband.extras import list_optional_requirements, missing_extra, requirements_of
 from rainband.host.directories import CODE, write_file
+from rainband.packaging.markers import add_other_platforms, split_marker
 from rainband.packaging.requirements import (
     BUILT_WHEELS,
     EXCLUDED,
     HASH,
+    NEEDS_HASHES,
     OVERRIDDEN,
     PROJECT_ITSELF,
     REQUIRE_HASHES,
@@ -35,6 +37,7 @@ from rainband.packaging.requirements import (
     cache_folder,
     folder_in,
     package_in,
+    read_constraints,
     with_hashes,
 )
 from rainband.supervisor.index_logins import refuse_tokens
@@ -43,6 +46,8 @@ from rainband.topology.plan import Plan
 POINTER = "environment"  # in a home: the name of its environment
 SUPPLIED = ("rainband", "streamparse", "pystorm")
 PORTABLE = re.compile(r"[\w.-]+(==| @ (?!file:)[\w+]+://)")
+NAME_OR_URL = re.compile(r"\w[\w.-]*(?<!\.whl)\s*[\[(<>=!~@;]|(?!file:)[\w+]+://")
+EXACT = re.compile(r"==[^*,]+$|://")  # uv ignores the hashes of any other requirement
 UNUSED_S = 7 * 86400
 UV_S = 1800
 
@@ -61,16 +66,25 @@ def resolve(lines: Sequence[str], directory: Path) -> list[str]:
         if not PORTABLE.match(pin):
             fix = "Build a wheel for it, require it by name, and pass its folder with --wheels"
             raise Refused(f"the requirement {pin!r} exists only on this machine", fix)
-    refuse_tokens(pins)
     sources = list(dict.fromkeys(filter(SOURCE.fullmatch, lines)))
-    pins = with_hashes(pins, lines)
+    foreign = _list_foreign(lines)
+    pins = add_other_platforms(with_hashes(pins, lines), lines, foreign)
+    refuse_tokens(pins)
     if REQUIRE_HASHES in lines:
-        _check_hashed(pins, lines, sources, directory)
+        _check_hashed(pins, lines, foreign, directory)
+        pins += sorted({NEEDS_HASHES + package_in(line) for line in set(foreign) - list_optional_requirements()})
     return [*sources, *pins] if pins else []
 
 
+def _list_foreign(lines: Sequence[str]) -> list[str]:
+    """Return the lines that are only for other platforms, which uv leaves out of its pins."""
+    markers = {line: split_marker(line)[1] for line in filter(NAME_OR_URL.match, lines)}
+    holding = set(filter(is_for_this_host, set(markers.values())))
+    return [line for line, marker in markers.items() if marker not in holding and package_in(line) not in SUPPLIED]
+
+
 def _compile(lines: Sequence[str], directory: Path) -> list[str]:
-    arguments = ["pip", "compile", "-", "--no-header", "--no-annotate", *_choose_strategy(lines)]
+    arguments = ["pip", "compile", "-", "--no-header", "--no-annotate", "--no-strip-markers", *_choose_strategy(lines)]
     if "--pre" in lines:
         arguments.append("--prerelease=allow")
     listed = [line for line in lines if line not in ("--pre", REQUIRE_HASHES)]
@@ -85,16 +99,33 @@ def _choose_strategy(lines: Sequence[str]) -> list[str]:
     return ["--index-strategy=unsafe-first-match"] if named and all(map(HASH.search, named)) else []
 
 
-def _check_hashed(pins: Sequence[str], lines: Sequence[str], sources: Sequence[str], directory: Path) -> None:
+def _check_hashed(pins: Sequence[str], lines: Sequence[str], foreign: Sequence[str], directory: Path) -> None:
     """Check that each pin has a hash, unless one of rainband's extras needs it. Raises Refused."""
-    unhashed = {package_in(pin) for pin in pins if not HASH.search(pin)}
     of_extras = list_optional_requirements().intersection(lines)
+    exact = [pin for pin in pins if EXACT.search(split_marker(pin)[0])]
+    unhashed = {package_in(pin) for pin in exact if not HASH.search(pin)}
+    # A loose line is covered by this host's pin, unless it is for other hosts. Then only a constraint can cover it.
+    unhashed |= set(map(package_in, set(foreign) - set(exact) - of_extras))
+    unhashed -= {package_in(line) for line in read_constraints(lines) if HASH.search(line)}
     if unhashed and of_extras:
+        sources = dict.fromkeys(filter(SOURCE.fullmatch, lines))
         unhashed -= set(map(package_in, _compile([*sources, *of_extras], directory)))
+    _refuse_unhashed(unhashed)
+
+
+def _check_foreign_hashed(lines: Sequence[str], project: Path) -> None:
+    """Check the hashes of what this host needs for the lines that the client could not resolve. Raises Refused."""
+    others = [line for line in lines if NEEDS_HASHES + package_in(line) not in lines]
+    if len(others) < len(lines):
+        covered = [*_compile(others, project), *filter(HASH.search, set(lines) - set(others))]
+        _refuse_unhashed(set(map(package_in, _compile(lines, project))) - set(map(package_in, covered)))
+
+
+def _refuse_unhashed(unhashed: set[str]) -> None:
     if unhashed:
         raise Refused(
             f"the requirements have {REQUIRE_HASHES}, but no hash for {', '.join(sorted(unhashed))}",
-            "Generate the file again with all dependencies, as in: uv pip compile --generate-hashes",
+            "Generate the file again with all dependencies, as in: uv pip compile --generate-hashes --universal",
         )
 
 
@@ -155,6 +186,7 @@ def build(lines: Sequence[str], project: Path, cache: Path) -> Path:
     """The environment with these requirements, built in `cache` unless it is there. Raises Refused."""
     environment = cache / _name_of(lines, project)
     if not environment.is_dir():
+        _check_foreign_hashed(lines, project)
         cache.mkdir(mode=0o700, parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(dir=cache) as scratch, _limits(lines) as limits:
             fresh = Path(scratch, "new")
@@ -210,7 +242,7 @@ def _own_sites() -> list[str]:
 def _name_of(lines: Sequence[str], project: Path) -> str:
     """A hash of all that decides the contents. People rebuild their own wheels without changing the version."""
     digest = hashlib.sha256(repr((list(lines), sys.version, _own_sites(), requirements_of(None))).encode())
-    names = {re.split(r"[^\w-]", line)[0].replace("-", "_").lower() for line in lines}
+    names = {package_in(line).replace("-", "_") for line in lines}
     for folder in filter(None, map(folder_in, lines)):
         if not (project / folder).is_dir():
             fix = "Keep it in the project, where no ignore file names it, or at the same path on every host"

@@ -17,7 +17,7 @@ from kit.chaos import wait
 from rainband import Client
 from rainband.cli.requirements import install_listed, list_requirements
 from rainband.errors import Refused, UsageError
-from rainband.packaging.requirements import read_header, read_requirements
+from rainband.packaging.requirements import as_uploaded, list_built_wheels, read_header, read_requirements
 from rainband.supervisor.embedded import EmbeddedCluster
 from rainband.supervisor.environments import build, build_wheel, find_uv, packages_of, resolve
 
@@ -416,3 +416,69 @@ def test_pre_and_the_project_itself_in_a_requirements_file(tmp_path):
     write_project(tmp_path, "shop", ["greeting"])
     (file := tmp_path / "requirements.txt").write_text("--no-index\n-f wheels\n--pre\n-e .")
     assert pin(file) == (["greeting==2rc1"], [])
+
+
+ON_MAC = "sys_platform == 'darwin'"
+ON_LINUX = "sys_platform == 'linux'"
+
+
+@pytest.fixture
+def from_mac(install, tmp_path, monkeypatch):
+    """Pins a file or some lines as on a Mac, and returns what a Linux host installs for them."""
+    wheels = tmp_path / "wheels"
+    make_wheel(wheels, "model", 1, ["words", f"metal ; {ON_MAC}", f"cuda ; {ON_LINUX} and extra == 'gpu'"], ["gpu"])
+    make_wheel(wheels, "driver", 1, ["cuda"])
+    for name, version in ("words", 1), ("words", 2), ("metal", 1), ("cuda", 1), ("cuda", 2):
+        make_wheel(wheels, name, version)
+    (tmp_path / "limits.txt").write_text("cuda==1")
+
+    def submit(*lines, file="requirements.txt"):
+        (tmp_path / "requirements.txt").write_text("\n".join(["--no-index", "-f wheels", *lines]))
+        monkeypatch.setenv("UV_CONFIG_FILE", str(settings := tmp_path / "platform.toml"))
+        settings.write_text('pip.python-platform = "aarch64-apple-darwin"')
+        pins = as_uploaded(install_listed(list_requirements("job.py", [file], None, [], submitting=True)), tmp_path)
+        for name, wheel in list_built_wheels(pins).items():
+            shutil.copytree(wheel.parent, (tmp_path / name).parent)
+        settings.write_text('pip.python-platform = "linux"')
+        installed = packages_of(build(pins, tmp_path, tmp_path / "host")).glob("*.dist-info")
+        return " ".join(sorted(path.stem for path in installed))
+
+    return submit
+
+
+@pytest.mark.parametrize(
+    ("lines", "installed"),
+    [
+        (["model", f"driver;{ON_LINUX}", "absent ; os_name == 'nt'"], "cuda-2 driver-1 model-1 words-2"),
+        (["model[gpu]", f"words<2 ; {ON_LINUX}"], "cuda-2 model-1 words-1"),
+        (["-c limits.txt", f"cuda ; {ON_LINUX}", "absent @ file:///absent ; os_name == 'nt'"], "cuda-1"),
+    ],
+)
+def test_requirements_from_a_mac_install_on_linux(from_mac, lines, installed):
+    assert from_mac(*lines) == installed
+
+
+def test_a_lock_from_a_mac_installs_on_linux(from_mac, tmp_path):
+    for name in "apple", "penguin":
+        make_wheel(tmp_path, name, 1)
+    needs = ["model", f"words==1 ; {ON_LINUX}", f"words==2 ; {ON_MAC}", f"apple ; {ON_MAC}", f"penguin ; {ON_LINUX}"]
+    sources = [f'sources.{name}.path = "{name}-1-py3-none-any.whl"' for name in ("apple", "penguin")]
+    write_project(tmp_path, "shop", needs, LOCAL_INDEX + "\n".join(sources))
+    lock(tmp_path)
+    assert from_mac(file="uv.lock") == "model-1 penguin-1 words-1"
+
+
+def test_require_hashes_covers_the_lines_for_other_platforms(from_mac, tmp_path):
+    def hashed(requirement, wheel):
+        digest = hashlib.sha256((tmp_path / "wheels" / f"{wheel}-py3-none-any.whl").read_bytes()).hexdigest()
+        return f"{requirement} ; {ON_LINUX} --hash=sha256:{digest}"
+
+    for line in f"cuda==1 ; {ON_LINUX}", hashed("cuda>=1", "cuda-1"):
+        with pytest.raises(Refused, match="no hash for cuda"):
+            from_mac("--require-hashes", line.replace(ON_LINUX, "os_name == 'nt'"))
+    driver = hashed("driver==1", "driver-1")
+    with pytest.raises(Refused, match="no hash for cuda"):
+        from_mac("--require-hashes", driver)
+    with pytest.raises(Refused, match="Hash mismatch"):
+        from_mac("--require-hashes", driver, hashed("cuda==1", "cuda-2"))
+    assert from_mac("--require-hashes", driver, hashed("cuda==1", "cuda-1")) == "cuda-1 driver-1"

@@ -1,0 +1,34 @@
+"""Requirements keep what other platforms need."""
+
+from itertools import product
+
+import pytest
+from packaging.markers import Marker
+
+from rainband.packaging.markers import add_other_platforms, negate, split_marker
+
+
+@pytest.mark.parametrize(
+    "marker",
+    [
+        "os_name=='a' or sys_platform != 'a' and python_version < '3.12'",
+        "(os_name == 'a' or python_version>='3.12') and sys_platform not  in \"a or c\"",
+        "python_version > '3.12' or (python_version <= '3.11' and 'a' in os_name)",
+    ],
+)
+def test_a_negated_marker_holds_on_exactly_the_other_hosts(marker):
+    for system, platform, version in product("ab", "ab", ["3.11", "3.12", "3.13"]):
+        host = {"os_name": system, "sys_platform": platform, "python_version": version}
+        assert Marker(negate(marker)).evaluate(host) != Marker(marker).evaluate(host)
+
+
+def test_a_semicolon_in_a_url_is_not_a_marker():
+    line = "lib @ https://example.com/lib.zip;v=1"
+    assert split_marker(line) == (line, "")
+    assert split_marker(f"{line} ; os_name == 'nt' --hash=sha256:00") == (line, "os_name == 'nt'")
+
+
+def test_a_pin_gives_way_only_where_another_version_is_required():
+    foreign = ["old<2 ; os_name == 'nt'", "any ; os_name == 'nt'"]
+    pins = add_other_platforms(["old==2 --hash=sha256:00", "any==2"], ["old>0", "any[gpu]", *foreign], foreign)
+    assert pins == ["old==2 ; (os_name != 'nt') --hash=sha256:00", "any==2", *foreign, "any[gpu]", "old>0"]
