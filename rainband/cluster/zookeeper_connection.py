@@ -262,10 +262,19 @@ class ZooKeeperConnection:
             except zk.NodeExistsError:
                 continue
             except zk.NoAuthError:
-                if self.wait(self.up(until).exists_async(path), until) is None:
-                    what = f"these credentials may not create {path} in ZooKeeper"
-                    fix = f"Ask an administrator for {self.place.root} with all rights for digest:{self._acl[0].id.id}"
-                    raise NotAllowed(what, fix) from None
+                try:
+                    if self.wait(self.up(until).exists_async(path), until) is not None:
+                        continue
+                except zk.NoAuthError:  # newer servers say this of a node that exists, but that we may not read
+                    continue
+                what = f"these credentials may not create {path} in ZooKeeper"
+                fix = f"Ask an administrator for {self.place.root} with all rights for digest:{self._acl[0].id.id}"
+                if parent := path.rpartition("/")[0]:
+                    fix += (
+                        f". If clusters share {parent}, create that shared parent first, with the right to create "
+                        "children for each: a parent that Nimbus creates is private"
+                    )
+                raise NotAllowed(what, fix) from None
 
     def check_acl(self, until: float) -> None:
         """Raises NotAllowed if anyone may write to the root."""

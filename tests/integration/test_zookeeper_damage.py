@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 from kazoo.client import KazooClient
+from kazoo.exceptions import NoAuthError
 from kazoo.security import make_acl, make_digest_acl
 
 from kit import zookeeper
@@ -139,6 +140,22 @@ def test_a_root_without_its_facts_is_not_begun_anew(url: str) -> None:
         store._connection._client.delete(f"{parse(url).root}/facts")
     with opened(url) as stranger, pytest.raises(StoreError, match=r"/facts does not exist. Restore ZooKeeper's data"):
         stranger.lead()
+
+
+def test_two_clusters_share_only_a_parent_that_was_created_first(url: str) -> None:
+    with opened(f"{url}/prod") as prod:
+        prod.lead()
+    advice = "create that shared parent first"
+    with opened(f"{url}/staging", credentials="staging:other") as staging, pytest.raises(NotAllowed, match=advice):
+        staging.lead()
+    shared = f"{parse(url).root}-shared"
+    with raw(url) as admin:
+        admin.create(shared, acl=[make_acl("world", "anyone", read=True, create=True)])
+        for name in "prod", "staging":
+            with opened(f"{url}-shared/{name}", credentials=f"{name}:other") as store:
+                store.write(store.lead(), [Put("counter", b"1")])
+            with pytest.raises(NoAuthError):
+                admin.get_children(f"{shared}/{name}")
 
 
 def test_a_root_that_was_made_for_us_needs_no_rights_above_it(tmp_path: Path) -> None:
