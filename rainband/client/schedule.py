@@ -95,6 +95,7 @@ class SavepointSchedule:
 
     def _save(self, name: str, lineage: str, config: Config, progress: Progress) -> None:
         folder = SavepointFolder(config["topology.savepoint.url"], name, lineage)
+        folder.check_spelling()
         try:
             found = with_savepoint(self._control, name, SCHEDULED + secrets.token_hex(16))
         except Refused:

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from msgspec import structs
 
+from rainband.buckets import local_path, refuse_other_spelling
 from rainband.client.blobs import Control, RetryingControl, is_uploaded, upload
 from rainband.client.deploys import deploy
 from rainband.client.previews import check_names, expected_savepoint, fitting_form, review_submit, try_loading
@@ -44,6 +45,9 @@ def submit(
     savepoint = upload_start_savepoint(control, start_from, replace)
     wait_s = check_seconds(wait_s)
     name = topology.name
+    folder = local_path(str(topology.plan.config.get("topology.savepoint.url") or ""))
+    if folder and not replace and savepoint is None:  # Nimbus checks its own disk before each savepoint
+        refuse_other_spelling(Path(folder, name), f"the savepoints of '{name}'")
     topology = fitting_form(topology, lambda: expected_savepoint(control, name) if replace else savepoint, adjustments)
     plan, bundle = pack(topology, Path(project) if project is not None else topology.project)
     if submission is not None:

@@ -183,6 +183,7 @@ class LocalCluster:
         if self._processes is not None:
             topology_id = self._processes.submit(topology, active, replace, wait_s, start_from, adjustments)
         else:
+            self.do(lambda engine: engine.storage.check_name(running.name))
             savepoint = upload_start_savepoint(self, start_from, replace)
             if savepoint is None and not replace:
                 savepoint = self.do(lambda engine: engine.storage.earlier_state(topology.plan, engine, adjustments))

@@ -16,13 +16,13 @@ import secrets
 import shutil
 import tempfile
 from collections.abc import Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 
 import msgspec
 from msgspec.structs import replace
 
-from rainband.buckets import sync_directory
+from rainband.buckets import refuse_other_spelling, sync_directory
 from rainband.checkpoints.database import move_database
 from rainband.checkpoints.files import LETTERS, MemoryStateFiles, StateFiles
 from rainband.checkpoints.mapping import StateMapping, savepoint_of_positions
@@ -58,6 +58,9 @@ class MemoryStorage(MemoryStore):
         self.virtual = virtual
         self.directories: dict[str, Path] = {}  # by topology id
         self.blobs: Blobs = MemoryBlobs()
+
+    def check_name(self, name: str) -> None:
+        """Raise Refused if a topology of this name would use the files of another one."""
 
     def earlier_state(self, plan: Plan, control: Control, adjustments: Adjustments) -> Checkpoint | None:
         """The state of the last run as an uploaded savepoint. Raises Refused if `plan` cannot continue that run."""
@@ -103,6 +106,17 @@ class DirectoryStorage(MemoryStorage):
             raise state_not_writable(directory, error) from None
         shutil.rmtree(self.directory / ".blobs", ignore_errors=True)
         self.blobs = DirectoryBlobs(self.directory / ".blobs")
+
+    def check_name(self, name: str) -> None:
+        home = self.directory / name
+        # Earlier releases let a topology continue in a folder with another spelling.
+        with suppress(OSError, ValueError, msgspec.DecodeError):
+            plan = (home / PLAN).read_bytes()
+            if (home / CHECKPOINT).exists():
+                plan = msgspec.msgpack.decode((home / CHECKPOINT).read_bytes(), type=Checkpoint).plan
+            if Plan.decode(plan).name == name:
+                return
+        refuse_other_spelling(home, f"the state of the topology '{name}'")
 
     def earlier_state(self, plan: Plan, control: Control, adjustments: Adjustments) -> Checkpoint | None:
         home = self.directory / plan.name

@@ -17,7 +17,7 @@ from rainband.formats import Format, Json, text_of
 from rainband.formats.encoding import FILE_FORMATS, FileEncoder, checked_format
 from rainband.formats.fields import Fields
 from rainband.formats.plain import columns_of, plain, runs_of
-from rainband.sinks.folders import RemoteFolder, folder_at, warn_if_deleted_with_topology
+from rainband.sinks.folders import RemoteFolder, describe_merged_partition, folder_at, warn_if_deleted_with_topology
 from rainband.sinks.keys import field_names
 from rainband.sinks.refusals import encode_batch
 from rainband.sinks.staging import STAGED, Piece, Stage, publish
@@ -52,6 +52,7 @@ class FileSink(Sink):
     __stage: Stage | None = None
     __context: TopologyContext | None = None
     __has_reported_loss = False
+    __has_reported_merge = False
     __has_connected = False
 
     def __init__(
@@ -92,7 +93,7 @@ class FileSink(Sink):
             if stage.has_published(batch):
                 return
             if self.publish_staged_s is None:
-                publish(folder_at(str(self.folder)), batch, pieces)
+                stage.written_partitions.update(publish(folder_at(str(self.folder)), batch, pieces))
                 return
             stage.add(batch, pieces)
             if sum(stage.sizes.values()) >= self.__roll_bytes:
@@ -124,6 +125,11 @@ class FileSink(Sink):
             self.__report_lost_batches(stage)
             raise
         self.__stage = stage
+        while stage.written_partitions:
+            notice = describe_merged_partition(str(self.folder), stage.written_partitions.pop())
+            if notice and self.__context is not None and not self.__has_reported_merge:
+                self.__has_reported_merge = True
+                self.__context.report_notice(notice)
 
     def __new_stage(self) -> Stage:
         folder = folder_at(str(self.folder))

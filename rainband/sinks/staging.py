@@ -12,6 +12,7 @@ and the highest of those counts.
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from tempfile import SpooledTemporaryFile
 from typing import NamedTuple
@@ -21,7 +22,7 @@ import msgspec
 from rainband import Batch
 from rainband.formats import Raw
 from rainband.formats.encoding import Layout, join_pieces
-from rainband.sinks.folders import Folder
+from rainband.sinks.folders import Folder, find_same_folder
 
 STAGED = ".staged"
 STAGED_BATCH = re.compile(r"\.(.+-\d+)")
@@ -37,8 +38,8 @@ class Piece(NamedTuple):
     data: bytes
 
 
-def publish(folder: Folder, name: str, pieces: Iterable[Piece]) -> None:
-    """Write one file for each partition and layout. The same pieces always give the same files."""
+def publish(folder: Folder, name: str, pieces: Iterable[Piece]) -> list[str]:
+    """Write a file per partition and layout, and return the partitions. The same pieces always give the same files."""
     places: dict[str, dict[tuple[Layout, int], list[tuple[int, int]]]] = {}
     with SpooledTemporaryFile(MEMORY_BYTES) as spool:
 
@@ -50,10 +51,18 @@ def publish(folder: Folder, name: str, pieces: Iterable[Piece]) -> None:
         for number, (partition, layout, data) in enumerate(pieces):
             apart = number if layout.suffix == Raw.suffix else 0  # a raw value is a whole file
             places.setdefault(partition, {}).setdefault((layout, apart), []).append((spool.tell(), spool.write(data)))
+        spellings: dict[str, list[str]] = {}
+        file_counts: Counter[str] = Counter()
         for partition, files in places.items():
-            for number, ((layout, _), spans) in enumerate(files.items()):
+            # On a disk that ignores case, `US` and `us` are one folder, so their files need different numbers.
+            similar = spellings.setdefault(partition.lower(), [])
+            place = find_same_folder(folder, partition, similar)
+            similar.append(partition)
+            for number, ((layout, _), spans) in enumerate(files.items(), file_counts[place]):
                 with folder.writing(f"{partition}{name}{f'_{number}' if number else ''}{layout.suffix}") as file:
                     join_pieces(layout, read(spans), len(spans), file)
+            file_counts[place] += len(files)
+    return list(places)
 
 
 def staged_in(folder: Folder) -> list[Batch]:
@@ -80,6 +89,7 @@ class Stage:
         self.writer: str | None = None
         self.ledger = Ledger(sink, task_index)
         self.sizes: dict[int, int] = {}  # of the staged batches of `writer`, by number
+        self.written_partitions: set[str] = set()  # for the sink to take
 
     def adopt(self) -> None:
         """Publish what earlier tasks of this sink have left, divided as the engine divides their unwritten batches."""
@@ -133,7 +143,8 @@ class Stage:
     def _finish_roll(self) -> None:
         numbers = self.ledger.rolling
         batches = (msgspec.msgpack.decode(self.folder.read(self._name(each)), type=list[Piece]) for each in numbers)
-        publish(self.folder, f"{self.writer}-{numbers[-1]}", (piece for pieces in batches for piece in pieces))
+        pieces = (piece for batch in batches for piece in batch)
+        self.written_partitions.update(publish(self.folder, f"{self.writer}-{numbers[-1]}", pieces))
         with self.folder.writing(self._mark(numbers[-1])):
             pass
         self.ledger.published, self.ledger.rolling = numbers[-1], []

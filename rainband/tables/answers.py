@@ -24,6 +24,7 @@ import cloudpickle  # type: ignore[import-untyped]
 import msgspec
 
 from rainband import InvalidTopology, TopologyContext, Tuple, UsageError
+from rainband.buckets import find_other_spelling
 from rainband.tables.constants import makings_of
 
 ANSWERS_MB = 1024.0
@@ -66,6 +67,9 @@ class KeptAnswers:
         try:
             self.directory.mkdir(0o700, parents=True, exist_ok=True)
             path.touch(0o600)
+            if find_other_spelling(path):  # that file has the answers of another step
+                path = path.with_suffix(f".{hashlib.sha256(path.name.encode()).hexdigest()[:8]}.sqlite")
+                path.touch(0o600)
             self.database = sqlite3.connect(path, timeout=BUSY_S, isolation_level=None, check_same_thread=False)
             self._set_up()
             self.prefix = self.version if self._is_heir() else self.fingerprint
