@@ -11,6 +11,7 @@ The names below are public. Each is imported when it is first used, so that `imp
 
 from __future__ import annotations
 
+import sys
 from importlib import import_module
 from typing import TYPE_CHECKING
 
@@ -71,6 +72,9 @@ if TYPE_CHECKING:
     from rainband.topology.state import InPlaceState, ListState, MapState, State, declarations_of
     from rainband.topology.tuples import Tuple
     from rainband.windows import Days, Last, Months, Sessions, Sliding, Tumbling, Weeks, Window, WindowedBolt
+
+if sys.platform == "win32":
+    raise ImportError("rainband does not run natively on Windows. Install and run it in WSL, or in a Linux container")
 
 _HOMES = {
     "rainband.config.settings": ("Config",),

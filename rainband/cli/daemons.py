@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import json
 import os
+import resource
 import signal
 import threading
 from collections.abc import Callable, Iterator
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
 
 PARENT_POLL_S = 0.5
 SLOTS = 4
+OPEN_FILES_MIN = 1024
 while_option = click.option("--while", "parent", type=int, hidden=True, help="Stop when this parent process exits.")
 env_option = click.option(
     "--pass-env", "passed", multiple=True, metavar="NAME",
@@ -75,6 +77,14 @@ def log_to_stderr(verbose: bool, config: Config | None = None) -> None:
     logging.getLogger("kazoo").setLevel(logging.WARNING)
 
 
+def raise_open_file_limit() -> None:
+    """Raise a low soft limit, such as the 256 of macOS, as far as the hard limit allows. Workers inherit it."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    wanted = OPEN_FILES_MIN if hard == resource.RLIM_INFINITY else min(OPEN_FILES_MIN, hard)
+    if soft != resource.RLIM_INFINITY and soft < wanted:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
+
+
 def stop_with(parent: int | None) -> None:
     """Send SIGTERM to this process as soon as its parent is no longer `parent`."""
     if parent is None:
@@ -112,6 +122,7 @@ def nimbus_command(
     config = daemon_config(config_file, settings, nimbus_port=port, nimbus_state=shared, state_dir=directory)
     log_to_stderr(verbose, config)
     stop_with(parent)
+    raise_open_file_limit()
     from rainband.client.schedule import saving_on_schedule
     from rainband.nimbus import service
     from rainband.nimbus.storage import EVERYWHERE
@@ -158,6 +169,7 @@ def supervisor_command(
     config = with_resources(config, resources)
     log_to_stderr(verbose, config)
     stop_with(parent)
+    raise_open_file_limit()
     from rainband.supervisor import daemon
 
     daemon.run(config, slots=slots, stop_workers=stop_workers)
@@ -204,6 +216,7 @@ def up_command(
     config = with_resources(config, resources)
     if config["log.to.output"]:
         log_to_stderr(verbose, config)
+    raise_open_file_limit()
     cluster = embedded_cluster(config, supervisors, slots, verbose)
     try:
         with (
@@ -274,6 +287,9 @@ def announce(cluster: Any, as_json: bool, known: bool, page: str) -> None:
         warnings.append(
             f"{blocked} slot(s) cannot be used: other processes are using their ports. See {cluster.state}/*.log"
         )
+    if proxies := cluster.list_withheld_proxies():
+        flags = " ".join([f"--pass-env {name}" for name in proxies])
+        warnings.append(f"workers do not inherit {', '.join(proxies)}. If your jobs need the proxy, add: {flags}")
     if as_json:
         about = {"nimbus": cluster.address, "state": str(cluster.state), "slots": cluster.slots, "pids": pids}
         print_json({**about, "page": page, "warnings": warnings})

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Mapping
 from functools import cache
 from pathlib import Path
@@ -16,6 +17,8 @@ from rainband.errors import InvalidConfig, UsageError, closest
 
 FILE_BYTES_MAX = 1 << 20
 ENV_PREFIX = "RAINBAND_"
+# Kubernetes sets these in every pod for each Service of its namespace, such as rainband-ui.
+SERVICE_LINK = re.compile(r"\w+_(SERVICE_(HOST|PORT\w*)=|PORT_\d+_(TCP|UDP|SCTP)\w*=|PORT=(tcp|udp|sctp)://)")
 TRUTHS = {"true": True, "yes": True, "on": True, "1": True, "false": False, "no": False, "off": False, "0": False}
 
 
@@ -81,6 +84,8 @@ def _from_env(env: Mapping[str, str]) -> dict[str, Any]:
     families = {option.env.split("_")[1] for option in OPTIONS.values()} - {"APP", "STATE", "KEYS"}
     found: dict[str, Any] = {}
     for name, text in env.items():
+        if SERVICE_LINK.match(f"{name}={text}"):
+            continue
         if name in names:
             found.update(validated(_typed({names[name].name: text}), where=name))
         elif name.startswith(ENV_PREFIX) and name.split("_")[1] in families:

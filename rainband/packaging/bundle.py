@@ -48,6 +48,7 @@ ZIP_DATE = (1980, 1, 1, 0, 0, 0)
 END = struct.Struct("<4s4H2IH")
 MALFORMED = (zipfile.BadZipFile, zlib.error, struct.error, EOFError, ValueError, NotImplementedError, RuntimeError)
 BYTECODE = b"\x8c\x08CodeType"  # how cloudpickle names the type of a function's code
+UNSAFE_IN_NAME = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff\\]")
 PICKLE_NAME = re.compile(r"components/[0-9a-f]{64}\.pkl", re.ASCII)
 
 
@@ -203,6 +204,9 @@ def open_bundle(data: bytes, directory: Path) -> None:
                 _extract(archive, entry, fresh)
             (fresh / CODE).mkdir(0o700, exist_ok=True)
             _take_place(fresh, directory)
+        except FileExistsError as error:
+            what = f"{Path(error.filename).name!r} collides with another file, because this host's disk ignores case"
+            raise InvalidTopology(what, "Rename one of them") from None
         finally:
             shutil.rmtree(fresh, ignore_errors=True)
 
@@ -290,7 +294,7 @@ def _checked(archive: zipfile.ZipFile) -> list[zipfile.ZipInfo]:
 
 
 def _problem_of_name(name: str) -> str:
-    if not 0 < len(name) <= NAME_LENGTH_MAX or not name.isprintable() or "\\" in name:
+    if not 0 < len(name) <= NAME_LENGTH_MAX or UNSAFE_IN_NAME.search(name):
         return "has an invalid name"
     parts = name.split("/")
     if any(part in ("", ".", "..") or len(part.encode(errors="replace")) > 255 for part in parts):

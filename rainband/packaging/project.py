@@ -23,7 +23,7 @@ from rainband.packaging.located import is_installed
 FILES_MAX = 19_000
 SKIPPED = frozenset({"__pycache__", "node_modules", "venv"})
 ENVIRONMENT_MARKS = ("pyvenv.cfg", "conda-meta", "bin/activate", "Scripts/activate")
-SKIPPED_SUFFIXES = (".pyc", ".pyo", ".egg-info")
+SKIPPED_SUFFIXES = (".pyc", ".pyo", ".egg-info", "Icon\r", ":Zone.Identifier", "\uf03aZone.Identifier")
 IGNORES = (".gitignore", ".rainbandignore")
 ELSEWHERE = "List files that workers do not need in .rainbandignore, or move them out of the project"
 

@@ -33,6 +33,7 @@ LOCK = "up.lock"
 PATHS = frozenset(
     ("keys.dir", "supervisor.secrets.dir", *(f"nimbus.zookeeper.{what}.file" for what in ("auth", "ca", "cert", "key")))
 )
+PROXIES = ("http_proxy", "https_proxy", "all_proxy", "no_proxy")
 LOGGED = re.compile(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d,\d+ [A-Z]+ ")
 LOG_BYTES_MAX = 8 * 1024 * 1024
 ENDS: dict[int, type[RainbandError]] = {kind.exit_code: kind for kind in (UsageError, Refused, NotAllowed)}
@@ -90,6 +91,12 @@ class EmbeddedCluster:
     def address(self) -> str:
         """The address of Nimbus, host:port."""
         return f"{self.host}:{self.port}"
+
+    def list_withheld_proxies(self) -> list[str]:
+        """Return the names of the proxy variables that are set here, but that workers do not get."""
+        inherited = processes.environment(passed=Config(self.settings)["supervisor.worker.env"])
+        withheld = [name for name in os.environ.keys() - inherited if name.lower() in PROXIES and os.environ[name]]
+        return sorted(withheld) if any(name.lower() != "no_proxy" for name in withheld) else []
 
     def __enter__(self) -> EmbeddedCluster:
         self.start()
@@ -216,6 +223,8 @@ class EmbeddedCluster:
         os.close(lock)
 
     def _start(self, name: str) -> None:
+        config = Config(self.settings)
+        passed = config["supervisor.worker.env"]
         settings = {**self.settings, "state.dir": str(self.state if name == "nimbus" else self.state / name)}
         own = ["nimbus"] if name == "nimbus" else ["supervisor", "--slots", str(self.slots), "--stop-workers"]
         if name != "nimbus" and self.slot_ports:
@@ -225,14 +234,13 @@ class EmbeddedCluster:
         if name == "nimbus":
             settings |= {"nimbus.host": self.host, "nimbus.port": self.port}
         else:
-            settings |= {"nimbus.seeds": [self.address], "supervisor.host": self.host}
+            settings |= {"nimbus.seeds": [self.address], "supervisor.host": self.host, "supervisor.worker.env": passed}
         given = [part for key, value in settings.items() for part in ("-c", f"{key}={_text(value)}")]
         log = self.state / f"{name}.log"
         if log.exists() and log.stat().st_size > LOG_BYTES_MAX:
             log.unlink()
         self._log_begins[name] = log.stat().st_size if log.exists() else 0
-        config = Config(self.settings)
-        env = processes.environment(for_workers=name != "nimbus", passed=config["supervisor.worker.env"])
+        env = processes.environment(for_workers=False, passed=passed) if name == "nimbus" else _supervisor_variables()
         argv = processes.python_command("rainband", *own, "--while", str(os.getpid()), *given)
         output = None if config["log.to.output"] else log
         self.children[name] = processes.start_process(argv, cwd=self.state, log=output, env=env)
@@ -275,6 +283,15 @@ def absolute(settings: Mapping[str, object]) -> dict[str, object]:
         key: str(expand_home(value).absolute()) if key in PATHS and isinstance(value, str) and value else value
         for key, value in settings.items()
     }
+
+
+def _supervisor_variables() -> dict[str, str]:
+    """Return all variables, which a supervisor filters for its workers. uv may need any, for a mirror or a proxy."""
+    variables = processes.environment(passed=["*"])
+    for name, value in variables.items():
+        if name.startswith(("UV_", "NETRC")) and os.path.exists(value):  # uv will run in another directory
+            variables[name] = os.path.abspath(value)
+    return variables
 
 
 def _text(value: object) -> str:

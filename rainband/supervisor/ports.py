@@ -119,7 +119,7 @@ def describe_holder(port: int) -> str:
     found = process_on(port)
     if found is None:
         return "another process (the system does not say which)"
-    with contextlib.suppress(OSError, psutil.Error):
+    with contextlib.suppress(OSError, SystemError, psutil.Error):
         return f"pid {found.pid} ({psutil.Process(found.pid).name()})"
     return f"pid {found.pid}"
 

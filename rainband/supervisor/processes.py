@@ -11,6 +11,7 @@ table of interned strings would grow without limit.
 from __future__ import annotations
 
 import contextlib
+import errno
 import fcntl
 import functools
 import os
@@ -411,8 +412,8 @@ def _is_found_by_python(ours: str) -> bool:
 def found_workers(root: Path) -> Iterator[FoundWorker]:
     """Every running worker whose home is directly in `root`, no matter which process started it."""
     root = root.resolve()
-    for process in psutil.process_iter(["pid", "cmdline"]):
-        found = _as_worker(process.info["pid"], process.info["cmdline"] or [])
+    for pid in psutil.pids():
+        found = _as_worker(pid, _read_command_line(pid))
         if found is not None and found.home.parent == root:
             yield found
 
@@ -420,9 +421,18 @@ def found_workers(root: Path) -> Iterator[FoundWorker]:
 def worker_of(pid: int) -> FoundWorker | None:
     """The worker with this pid on this machine, or None if it is another process."""
     try:
-        return _as_worker(pid, psutil.Process(pid).cmdline())
-    except (OSError, psutil.Error):
+        return _as_worker(pid, _read_command_line(pid))
+    except OSError:
         return None
+
+
+def _read_command_line(pid: int) -> list[str]:
+    try:
+        return psutil.Process(pid).cmdline()
+    except (OSError, SystemError, psutil.Error) as error:  # on macOS, psutil 7.2 can raise SystemError
+        if isinstance(error, OSError) and error.errno in (errno.EMFILE, errno.ENFILE):
+            raise  # the process may well be one of our workers
+        return []
 
 
 def _as_worker(pid: int, line: list[str]) -> FoundWorker | None:

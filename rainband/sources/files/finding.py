@@ -16,6 +16,8 @@ from rainband.buckets import file_system_at, has_buckets
 NOT_DATA = (".", "_", "~$", "Thumbs.db", "desktop.ini")  # in a folder: hidden files, markers of writers, and locks
 # In a folder or a glob: what a program is still writing, and will rename.
 UNFINISHED = re.compile(r"(\._COPYING_|\.crdownload|\.filepart|[^./]\.[A-Za-z]\w*\.(part|partial|tmp))$")
+# Also there: what Finder, Explorer and WSL put beside a user's files.
+OF_DESKTOP = re.compile(r"([:\uf03a]Zone\.Identifier|(^|/)(Icon\r|Thumbs\.db|desktop\.ini))$")
 ROOT_MISSING = "the folder {} is missing, so its files are not deleted. Restore it, or create it empty to delete them"
 VERSIONS = ("ETag", "etag", "mtime", "LastModified", "last_modified", "modify", "modificationTime", "created")
 
@@ -45,7 +47,7 @@ class LocalFiles:
             entry
             for pattern in self.patterns
             for entry in in_order(self._entries(self._paths(pattern)))
-            if not _is_unfinished(entry.path, pattern)
+            if not _is_skipped(entry.path, pattern)
         ]
         named = set(map(os.path.normpath, self.patterns))
 
@@ -66,7 +68,7 @@ class LocalFiles:
             entry.path: entry
             for pattern in self.patterns
             for entry in in_order(self._entries(self._paths(pattern), has_versions=True))
-            if not _is_unfinished(entry.path, pattern)
+            if not _is_skipped(entry.path, pattern)
         }
 
     def is_deleted(self, path: str, pattern: str) -> bool:
@@ -139,7 +141,7 @@ class RemoteFiles:
             Entry(path, _size_in(info), version=str([info[key] for key in VERSIONS if key in info][:1]))
             for pattern in self.patterns
             for path, info in self._listed(pattern).items()
-            if info["type"] == "file" and not _is_unfinished(path, pattern)
+            if info["type"] == "file" and not _is_skipped(path, pattern)
         ]
         return {entry.path: entry for entry in in_order(entries) if entry.size or not entry.path.endswith("/")}
 
@@ -230,9 +232,9 @@ def _root_of(pattern: str, path: str) -> str:
     return folder
 
 
-def _is_unfinished(path: str, pattern: str) -> bool:
-    """Whether the name is that of an upload or a download under way, and the pattern does not ask for such names."""
-    return bool(UNFINISHED.search(path)) and not pattern.endswith(path.rpartition(".")[2])
+def _is_skipped(path: str, pattern: str) -> bool:
+    """Whether the name is that of an unfinished transfer or a desktop's file, and the pattern does not ask for it."""
+    return bool(UNFINISHED.search(path) or OF_DESKTOP.search(path)) and not pattern.endswith(path.rpartition(".")[2])
 
 
 def _unless_gone(error: OSError) -> None:
