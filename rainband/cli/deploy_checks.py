@@ -110,7 +110,7 @@ def report_passed(
     ran = f"it has run for {seconds:g} s without failing"
     is_verified = False
     if rows >= MANY_ROWS:
-        report(f"not verified: errors that began with this deploy have affected {rows:,} rows. It keeps running")
+        report(f"not verified: health blames this deploy for {rows:,} rows. It keeps running")
     elif idle and len(idle) == sum(component.kind == "bolt" for component in now.components.values()):
         report(f"not verified: {ran}, but no row has reached its bolts. It keeps running")
     else:

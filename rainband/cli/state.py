@@ -80,7 +80,9 @@ def print_all(running: Running, component: str, timeout_s: float, as_json: bool)
 
 def key_parts(component: ComponentPlan) -> list[str]:
     """What users pass for KEY, by name."""
-    return [*map(str.upper, component.key_fields), *(["WINDOW_START"] if component.has_records else [])]
+    window = component.layout.get("window", "")
+    has_starts = window and not window.startswith("Last(")  # the last rows of a key are one window
+    return [*map(str.upper, component.key_fields), *(["WINDOW_START"] if has_starts else [])]
 
 
 def candidates(key: tuple[str, ...]) -> Iterator[tuple[object, ...]]:

@@ -13,7 +13,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from rainband.checkpoints.key_changes import find_key_changes
-from rainband.checkpoints.mapping import OPTIONAL, StateMapping, keeps_nothing, savepoint_of_positions
+from rainband.checkpoints.mapping import OPTIONAL, StateMapping, how_to_fix, keeps_nothing, savepoint_of_positions
 from rainband.checkpoints.new_columns import QUERY, NewColumns, notice_of
 from rainband.checkpoints.source_changes import describe_start, field_notices, snapshot_notices, start_notices
 from rainband.client.kept_settings import changed_settings, kept_settings
@@ -158,12 +158,38 @@ def outcomes(savepoint: Checkpoint | None, plan: Plan, adjustments: Adjustments)
         return [with_step(without_predecessor(component), plan) for component in components]
     mapping = StateMapping(adjustments.apply(savepoint), plan)
     refused = [
-        Outcome(name, "refused", why, fix, refusal_reason(name, mapping)) for name, why, fix in mapping.problems()
+        Outcome(name, "refused", why, fix, refusal_reason(name, mapping)) for name, why, fix in find_problems(mapping)
     ]
     refused_names = {outcome.component for outcome in refused}
     expected = [outcome_of(component, mapping) for component in components] + list(dropped(mapping))
     results = [outcome for outcome in expected if outcome.component not in refused_names] + refused
     return [with_step(outcome, plan if outcome.component in plan.components else mapping.old) for outcome in results]
+
+
+def find_problems(mapping: StateMapping) -> list[tuple[str, str, str]]:
+    """The mapping's problems. Where all of a bolt's state has to go, they name the bolt, not its internal states."""
+    problems = list(mapping.problems())
+    fixes = {fix for _, _, fix in problems}
+    for name, old in mapping.old.components.items():
+        states = {how_to_fix(name, state): f"'{name}.{state}'" for state in old.states}
+        loses_all = states.keys() <= fixes or f"Use --drop-state {name}" in fixes
+        if loses_all and any(is_internal(old, state) for state in old.states):
+            problems = [
+                (name, why.replace(states[fix], f"'{name}'"), how_to_fix(name)) if fix in states else (who, why, fix)
+                for who, why, fix in problems
+            ]
+    return list(dict.fromkeys(problems))
+
+
+def is_internal(component: ComponentPlan, state: str) -> bool:
+    """Whether a state's name means nothing to users. Of a built-in bolt, they know only the `value`."""
+    is_built_in = component.is_step or component.type_name.startswith("rainband.")
+    return state.startswith("_") or (is_built_in and state != "value")
+
+
+def name_states(component: ComponentPlan, states: list[str]) -> list[str]:
+    named = [f"the state {component.id}.{state}" for state in states if not is_internal(component, state)]
+    return named if named or not states else [f"the state of {component.id}"]
 
 
 def with_step(outcome: Outcome, plan: Plan) -> Outcome:
@@ -196,8 +222,8 @@ def outcome_of(new: ComponentPlan, mapping: StateMapping) -> Outcome:
         if mapping.component(name) == new.id and name in mapping.positioned:
             taken.append(f"the position{origin}")
         elif mapping.component(name) == new.id and old.stateful and not (old.states or keeps_nothing(old)):
-            taken.append(f"what waits{origin}")
-        taken += [f"the state {name}.{state}" for state in old.states if mapping.state(name, state)[0] == new.id]
+            taken.append(f"the pending rows{origin}")
+        taken += name_states(old, [state for state in old.states if mapping.state(name, state)[0] == new.id])
     if taken:
         return Outcome(new.id, "continues", f"with {', '.join(taken)}")
     outcome = without_predecessor(new)
@@ -217,7 +243,7 @@ def without_predecessor(new: ComponentPlan) -> Outcome:
 
 def dropped(mapping: StateMapping) -> Iterator[Outcome]:
     for name, old in sorted(mapping.old.components.items()):
-        lost = [f"the state {name}.{state}" for state in old.states if not mapping.state(name, state)[0]]
+        lost = name_states(old, [state for state in old.states if not mapping.state(name, state)[0]])
         if not mapping.component(name) and name in mapping.positioned:
             lost.append("its position")
         if lost:

@@ -186,3 +186,13 @@ def test_a_call_that_never_returns_does_not_block_its_fix(project):
         assert "it resumes from its last checkpoint" in said
         running.wait_drained(60)
         assert project.query() == [(1, 1), (2, 2), (3, 3), (4, 4)]
+
+
+def test_once_honors_the_plan_of_a_savepoint(project):
+    with LocalCluster(processes=True, supervisors=1, slots=1) as cluster:
+        project.options = ["--nimbus", cluster._processes.cluster.address]
+        project.start("submit --drop-state add --once reset", 2)
+        cluster.topology("job").wait_drained(60)
+        project.run("kill", "job", "--savepoint", "../saved")
+        said = project.start("submit --from ../saved --drop-state add --once reset --dry-run", 3)
+        assert "add: continues: with the state add.sum" in said

@@ -219,9 +219,10 @@ def test_the_delay_of_a_sink_starts_at_its_window(address, browser):
 
 def test_an_error_that_began_with_a_deploy_links_to_the_rollback(address, browser, cluster):
     cluster.submit(mistaken.topology(30, corrected=True), replace=True).wait_running(timeout_s=60)
-    cluster.submit(mistaken.topology(60), replace=True)
+    cluster.submit(mistaken.topology(60), replace=True, config={"app.endpoint": "<b>new"})
     browser.open(f"{address}#/topology/mistaken/")
     browser.until_text("began with the last deploy: ValueError")
     browser.run("document.querySelector('.rollback').click()")
     browser.until_true("document.querySelector('dialog h2')?.innerText.startsWith('Roll back to version')")
     browser.until_text("State that carries over")
+    browser.until_text('Setting app.endpoint changes from "<b>new" to none')

@@ -48,7 +48,8 @@ def test_set_up_runs_first_and_a_cut_off_cleanup_is_reported(tmp_path):
             return done.stdout + done.stderr
 
         submit, set_up = ["submit", "job.py", "--replace"], ["-c", "topology.worker.imports=set_up"]
-        assert "\nworkers will not import job;" in rainband(*submit, *set_up)
+        assert "workers will not import" not in rainband(*submit, *set_up)
+        assert "\nworkers will not import set_up;" in rainband(*submit, "--dry-run", succeeds=False)
         assert "list its module in topology.worker.imports" in rainband(*submit, succeeds=False)
         said = rainband(*submit, *set_up)
         assert said.count(SETTING) == said.count("warning: buffer: cleanup was cut off") == 1

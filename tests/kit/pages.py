@@ -124,6 +124,9 @@ class Reader:
         deadline, pause_s = time.monotonic() + LIMIT_S, 0.5
         while True:
             done = self.run(f"exec 2>&1; {command}")  # a reader sees warnings too
+            if command.startswith("rainband submit"):
+                warnings = re.findall(r"^(?:warning:|workers will not import) .*", done.stdout, re.M)
+                assert all(warning in shown for warning in warnings), f"$ {command}\n{done.stdout}"
             shows_a_failure = "error: " in shown or command.startswith("rainband health")
             if (done.returncode == 0 or shows_a_failure) and is_as_shown(done.stdout, shown):
                 return

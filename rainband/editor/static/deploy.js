@@ -2,7 +2,7 @@
 
 import { h } from "./dom.js";
 import { call } from "./flows.js";
-import { Handover } from "./handover.js";
+import { Handover, review } from "./handover.js";
 import { cureOf, verdict } from "./health.js";
 import { ask, poll, Stream } from "./live.js";
 import { isFinished, linkOf, problem, status, words } from "./words.js";
@@ -129,7 +129,7 @@ export class Deploy {
     const file = /^[\w.-]+$/.test(page.name) ? `${page.name}.sql` : `'${page.name}.sql'`;
     return h("dialog", { key: "deploy", class: "wide", "aria-label": title, ref: (dialog) => dialog.showModal(), onclose: () => { if (this.asked === asked) this.asked = null; page.draw(); } },
       h("h2", null, title), busy && h("p", { key: "busy", role: "status" }, busy),
-      found && !failed && [!busy && !found.refused && h("p", { key: "accepted" }, `The cluster would accept this flow. ${replaces ? "Replace" : "Deploy"} saves ${page.name}.sql and ${does}.`), this.warnings(),
+      found && !failed && [!busy && !found.refused && h("p", { key: "accepted" }, `The cluster would accept this flow. ${replaces ? "Replace" : "Deploy"} saves ${page.name}.sql and ${does}.`), this.warnings(), review(found),
         now ? [handover.view(found, now, !!busy), handover.startsOver && this.emptying()] : found.components.filter((one) => one.result === "refused").map(({ why, fix }) => h("div", null, problem({ message: why, fix })))],
       failed && problem(isUnused ? { message: "this flow has no sink", fix: "Add one after the last step. For a live table or chart, use SQLite, which needs no server." } : failed),
       h("details", { key: "command" }, h("summary", null, "In a terminal"), "In the flows folder: ", h("code", null, `rainband submit ${file}${replaces ? " --replace" : ""}${handover.options}`)),

@@ -21,7 +21,7 @@ function one(error, labels) {
   const ago = `${duration(Math.max(0, Date.now() / 1000 - error.at))} ago`;
   const when = error.count > 1 ? `${number(error.count)} times since ${dayAndClock(error.first_at || error.at)}, most recently ${ago}` : `at ${dayAndClock(error.at)}, ${ago}`;
   const where = `${error.component.startsWith("__") ? "worker" : `${labelOf(labels, error.component)} task ${error.task}`} on ${error.host}:${error.port}`;
-  return h("details", { key: `${error.component} ${error.cause || error.error}`, class: !isRecent(error) && "old" },
+  return h("details", { key: `${error.component} ${error.cause || error.error}`, class: isRecent(error) ? !error.count && "note" : "old" },
     h("summary", null, h("strong", null, error.error), error.is_new && h("b", null, "New with the last deploy"),
       h("span", null, `${when}, ${where}`)),
     error.tuple && h("p", null, "Input: ", h("code", null, error.tuple)),

@@ -59,6 +59,15 @@ export class Handover {
   }
 }
 
+/** The warnings and the changed settings in the answer of a dry run. */
+export function review({ warnings = [], changed_settings: changed = {}, kept_settings: kept = {} }) {
+  const shown = (value) => h("code", null, value === null ? "none" : JSON.stringify(value).replace(/\s*--hash=\w+:\w+/g, ""));
+  const setting = (name, ...rest) => h("li", null, "Setting ", h("strong", null, name), rest);
+  return [[...new Set(warnings)].map((text) => h("p", { key: text, class: "finding degraded" }, sentence(text.replace(/^warning: /, "")))),
+    h("ul", { key: "settings", class: "outcomes" }, Object.entries(changed).map(([name, change]) => setting(name, " changes from ", shown(change.old), " to ", shown(change.new))),
+      Object.entries(kept).filter(([, value]) => value !== null).map(([name, value]) => setting(name, " stays ", shown(value))))];
+}
+
 function outcome({ component, result, why, fix, reason }, labels, all) {
   const named = (text) => text.replace(/'([\w.-]+)'/g, (whole, name) => {
     const owner = [name, name.slice(0, name.lastIndexOf("."))].find((one) => Object.hasOwn(labels, one));

@@ -2,7 +2,7 @@
 
 import { h } from "./dom.js";
 import { dayAndClock } from "./format.js";
-import { Handover } from "./handover.js";
+import { Handover, review } from "./handover.js";
 import { ask, tell } from "./live.js";
 import { labelOf, problem } from "./words.js";
 
@@ -22,43 +22,46 @@ export class Rollback {
     this.draw();
   }
 
+  get trial() {
+    return { to: this.version.number, with_state: this.withState, drop_state: this.withState ? [] : this.handover.dropState };
+  }
+
   check() {
-    const trial = { to: this.version.number, drop_state: this.handover.dropState };
     return this.attempt("Checking what a rollback would do …", async () => {
-      [this.found, this.now] = await Promise.all([tell(`${this.path}/rollback/dry-run`, trial), ask(this.path)]);
+      [this.found, this.now] = await Promise.all([tell(`${this.path}/rollback/dry-run`, this.trial), ask(this.path)]);
     });
   }
 
   send() {
-    const order = { to: this.version.number, with_state: this.withState, active: !this.inactive, drop_state: this.withState ? [] : this.handover.dropState };
     return this.attempt("Rolling back. This continues even if you close the page …", async () => {
-      await tell(`${this.path}/rollback`, order);
+      await tell(`${this.path}/rollback`, { ...this.trial, active: !this.inactive });
       this.ended(true);
     });
   }
 
   /** Not every source can read its rows again. */
   warnings() {
-    const { would_fail: failing = [], would_skip: skipping = [], labels } = this.found ?? {};
+    const { would_fail: failing = [], would_skip: skipping = [], would_duplicate: sinks = [], labels } = this.found ?? {};
     const names = (spouts) => spouts.map((name) => labelOf(labels, name)).join(", ");
     return [failing.length > 0 && h("p", { key: "fails", class: "finding failing", role: "alert" },
       `This fails if ${names(failing)} has read anything since then, because the database discards changes once they are consumed. Start from the beginning instead.`),
-    skipping.length > 0 && h("p", { key: "skips", class: "finding degraded", role: "alert" }, `${names(skipping)} cannot replay rows, so rows read since then will be missing from the state.`)];
+    skipping.length > 0 && h("p", { key: "skips", class: "finding degraded", role: "alert" }, `${names(skipping)} cannot replay rows, so rows read since then will be missing from the state.`),
+    sinks.length > 0 && h("p", { key: "twice", class: "finding degraded" }, `The results since then are written twice to ${names(sinks)}.`)];
   }
 
   view() {
     const { version, found, failed, busy, withState, inactive } = this;
     const choice = (field, text, help) => h("label", { key: field, class: "choice" },
-      h("input", { type: "checkbox", name: field, checked: this[field], disabled: !!busy, onchange: () => { this[field] = !this[field]; this.draw(); } }), h("span", null, h("strong", null, text), h("small", null, help)));
+      h("input", { type: "checkbox", name: field, checked: this[field], disabled: !!busy, onchange: () => { this[field] = !this[field]; if (field === "withState") { this.found = null; this.check(); } else this.draw(); } }), h("span", null, h("strong", null, text), h("small", null, help)));
     return h("dialog", { key: "rollback", class: "wide", ref: (element) => element.showModal(), onclose: () => this.ended(false), "aria-label": "Roll back" },
       h("h2", null, `Roll back to version ${version.number}`),
       h("p", null, `It ran from ${dayAndClock(version.started_at)} to ${dayAndClock(version.ended_at)}. Another rollback undoes this one.`),
-      busy && h("p", { key: "busy", role: "status" }, busy), found && !withState && this.handover.view(found, this.now, !!busy),
+      busy && h("p", { key: "busy", role: "status" }, busy), found && review(found), found && !withState && this.handover.view(found, this.now, !!busy),
       choice("withState", "Restore its state", "Resume from that version's final state and source positions. Later rows are reprocessed, so sinks write their results again. Writes and deletes by later versions are not undone."),
       withState && this.warnings(), choice("inactive", "Leave it paused", "No rows are read until you start it."), failed && problem(failed),
       h("details", { key: "command" }, h("summary", null, "In a terminal"),
         h("code", null, `rainband rollback ${this.name} --to ${version.number}${withState ? " --with-state" : this.handover.options}${inactive ? " --inactive" : ""}`)),
       h("footer", { key: "footer" }, h("button", { type: "button", onclick: () => this.ended(false) }, "Cancel"),
-        h("button", { type: "button", class: "sure danger", disabled: !!busy || (!withState && (!found || found.refused)), onclick: () => this.send() }, "Roll back")));
+        h("button", { type: "button", class: "sure danger", disabled: !!busy || (!withState && !!found?.refused), onclick: () => this.send() }, "Roll back")));
   }
 }

@@ -8,7 +8,8 @@ import pytest
 
 from rainband import Bolt, LocalCluster, ReliableSpout, State, StatefulBolt, TopologyBuilder
 from rainband.cli.dead_letters import lines
-from rainband.cli.deploy_checks import point_to_rollback
+from rainband.cli.deploy_checks import point_to_rollback, report_passed
+from rainband.client.verification import watch
 from rainband.metrics import new_errors
 from rainband.metrics.causes import pattern_of
 from rainband.records.heartbeats import ErrorRecord
@@ -211,3 +212,18 @@ def test_letters_are_grouped_in_slices_while_the_store_changes(cluster, monkeypa
     assert [(group.count, len(group.examples)) for group in answer.groups] == [(15, 2), (3, 3)]
     assert len(answer.letters) == 17
     assert not answers.unfinished
+
+
+@pytest.mark.parametrize(
+    ("rows", "seconds"), [(0, 8), (9, 8), (10, 8), pytest.param(10, 80, marks=pytest.mark.slow, id="forgotten")]
+)
+def test_a_deploy_that_is_blamed_for_ten_rows_is_not_verified(cluster, rows, seconds):
+    deploy(cluster, job(), seconds=3)
+    running = deploy(cluster, job(bug=range(50, 50 + 4 * rows)), seconds=0)
+    failure, blamed = watch(running, seconds)
+    lines = []
+    fields = report_passed(running.statistics(), blamed, seconds, lines.append)
+    assert (failure, fields["blamed_rows"], fields["verified"]) == ("", rows, rows < 10)
+    assert lines[0].startswith("verified" if rows < 10 else "not verified")
+    assert sum("`parse` has dead-lettered" in line for line in lines) == 1
+    assert sum("began with the last deploy" in line for line in lines) == bool(rows)

@@ -56,5 +56,6 @@ def test_only_a_new_attribute_that_resembles_a_state_is_noticed_and_only_once():
 
 def test_only_those_that_may_block_are_advised_to():
     warnings = job(2, add=Adding(), plain=Plain(), sink=Quiet()).warnings
-    advised = {text.split("'")[1]: "blocking = True" in text for text in warnings if "take turns" in text}
-    assert advised == {"add": False, "plain": True, "sink": True}
+    (warning,) = [text for text in warnings if "take turns" in text]
+    assert warning.startswith("'add' has 2, 'plain' has 2, 'sink' has 2 executors")
+    assert "calls in 'plain', 'sink' use async def or blocking = True" in warning

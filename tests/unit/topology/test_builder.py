@@ -175,7 +175,10 @@ def test_cycles_are_marked_and_warned_of(caplog: pytest.LogCaptureFixture) -> No
         topology = builder.create_topology()
     cyclic = {(s.component, name) for name, c in topology.plan.components.items() for s in c.inputs if s.cyclic}
     assert cyclic == {("a", "b"), ("b", "a"), ("self", "self")}
-    assert sum("is on a cycle" in warning for warning in topology.warnings) == 3
+    assert [warning.partition(" on a cycle")[0] for warning in topology.warnings if "on a cycle" in warning] == [
+        "'b' -> 'a', 'a' -> 'b' are",
+        "'self' -> 'self' is",
+    ]
     assert "is on a cycle" in caplog.text
     assert {name: c.level for name, c in topology.plan.components.items()} == {
         "self": 0, "a": 1, "b": 1, "count": 0, "split": 2, "lines": 3,

@@ -1,0 +1,100 @@
+"""Tells the modules that only import, define and build from those that may set something up, which workers would miss.
+
+It reads the code that has run, and traces each call to an *origin*, such as "rainband().set_bolt" or "os.getenv".
+Whatever is not known to be harmless counts as a side effect.
+"""
+
+from __future__ import annotations
+
+import ast
+import builtins
+import inspect
+import re
+import warnings
+from collections.abc import Iterator
+from dataclasses import is_dataclass
+from pathlib import Path
+from types import FunctionType, ModuleType
+from typing import Any
+
+from rainband.packaging.left_behind import NEVER_TRUE
+
+NEW_VALUE = r"(literal|(rainband[.\w]*|component|builtins\.(dict|list|set))\(\)).*"
+HARMLESS = re.compile(
+    rf"(?!.*register)({NEW_VALUE}|component|logging\.getLogger|os\.(getenv|environ\.get)|decimal\.Decimal"
+    r"|(rainband|abc|collections|dataclasses|datetime|enum|functools|itertools|json|math|msgspec|_?operator|os\.path"
+    r"|pathlib|pydantic|re|typing|zoneinfo)\b.*|builtins\.(?!exec|eval|[gs]etattr|delattr|map|__)\w+"
+    r"|.*\.(split|strip|lower|upper|format|join|items|create_topology))"
+)
+FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)
+LITERALS = (ast.Constant, ast.JoinedStr, ast.List, ast.Dict, ast.Set, ast.ListComp, ast.DictComp)
+
+
+def has_side_effects(code: ModuleType | FunctionType, callers: tuple[object, ...] = ()) -> bool:
+    """Whether an imported module, or a function that it has called, may have changed something outside itself."""
+    try:
+        with warnings.catch_warnings(action="ignore"):
+            is_module = isinstance(code, ModuleType)
+            tree: Any = ast.parse(Path(inspect.getfile(code)).read_bytes() if is_module else inspect.getsource(code))
+    except (OSError, SyntaxError, ValueError):
+        return True
+    names = vars(code) if isinstance(code, ModuleType) else code.__globals__
+    nodes = list(_walk(tree.body if is_module else tree.body[0].body))
+    assigned: dict[str, str] = {}
+    for node in nodes:
+        if isinstance(node, ast.Global):
+            return True
+        if isinstance(node, ast.Assign | ast.AnnAssign) and node.value:
+            targets = node.targets if isinstance(node, ast.Assign) else [node.target]
+            assigned |= dict.fromkeys(map(ast.unparse, targets), _trace(node.value, names, assigned))
+        is_store = isinstance(node, ast.Attribute | ast.Subscript) and not isinstance(node.ctx, ast.Load)
+        changed = node.value if is_store else node.target if isinstance(node, ast.AugAssign) else None
+        if changed and not re.fullmatch(NEW_VALUE, _trace(changed, names, assigned)):
+            return True
+        # A decorator, a base class or a metaclass may register what is being defined.
+        called = [node.func] if isinstance(node, ast.Call) else getattr(node, "decorator_list", [])
+        for callee in [*called, *node.bases, *node.keywords] if isinstance(node, ast.ClassDef) else called:
+            function = names.get(ast.unparse(callee))
+            if HARMLESS.fullmatch(_trace(callee, names, assigned)):
+                continue
+            if not isinstance(function, FunctionType) or function in callers or function.__name__ == "<lambda>":
+                return True
+            if has_side_effects(function, (*callers, function)):
+                return True
+    return False
+
+
+def _walk(nodes: list[Any]) -> Iterator[Any]:
+    """Yield the nodes that run when a topology is loaded. Of the functions, that is one that builds it."""
+    for node in nodes:
+        yield node
+        if isinstance(node, ast.If) and ast.unparse(node.test) in NEVER_TRUE:
+            yield from _walk(node.orelse)
+        elif not isinstance(node, FUNCTIONS) or "topology(" in ast.unparse(node):
+            yield from _walk(list(ast.iter_child_nodes(node)))
+
+
+def _trace(node: ast.AST, names: dict[str, Any], assigned: dict[str, str]) -> str:
+    """Return the origin of an expression, given the module's `names` and the origins `assigned` to variables."""
+    match node:
+        case ast.Attribute(value, attribute):
+            return f"{_trace(value, names, assigned)}.{attribute}"
+        case ast.Call(function):
+            return f"{_trace(function, names, assigned)}()"
+        case ast.Subscript(value) | ast.BinOp(value) | ast.keyword(_, value):
+            return _trace(value, names, assigned)
+        case ast.Name(name) if type(names.get(name)).__module__.startswith("rainband.") and not callable(names[name]):
+            return "rainband()"
+        case ast.Name(name) if name in assigned:
+            return assigned[name]
+        case ast.Name(name):
+            named = names.get(name, vars(builtins).get(name))
+            if isinstance(named, ModuleType):
+                return named.__name__
+            are_ours = (
+                [base.__module__.startswith("rainband.") for base in named.__mro__] if inspect.isclass(named) else []
+            )
+            if are_ours and not are_ours[0] and (any(are_ours) or is_dataclass(named)):
+                return "component"
+            return f"{getattr(named, '__module__', '')}.{getattr(named, '__name__', '')}" if callable(named) else ""
+    return "literal" if isinstance(node, LITERALS) else ""
