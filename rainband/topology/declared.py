@@ -19,6 +19,7 @@ class Snapshot:
     digest: str
     modules: frozenset[str] = frozenset()
     imported: frozenset[str] = frozenset()  # of those, the ones that loading the pickle imports
+    shipping_error: str = ""  # if set, the pickle only names the code of `__main__`, which failed to pickle with this
 
 
 @dataclass(frozen=True)

@@ -63,7 +63,12 @@ class Topology:
 
     @property
     def pickles(self) -> dict[str, bytes]:
-        """The pickles of all components and custom groupings, by SHA-256."""
+        """The pickles of all components and custom groupings, by SHA-256.
+
+        Raises InvalidTopology if one uses an object of the running script that cannot be sent to another process.
+        """
+        groupings = [(type(grouping.original).__name__, grouping) for grouping in self._groupings.values()]
+        snapshot.check_shippable([*self._snapshots.items(), *groupings])
         taken = [*self._snapshots.values(), *self._groupings.values()]
         return {one.digest: one.pickle for one in sorted(taken, key=lambda one: one.digest)}
 

@@ -1,7 +1,8 @@
 """Copies users' objects: when they are declared, for each task, and as pickles for other processes.
 
 Classes of importable modules are pickled by reference, classes and functions of `__main__` by value. Tasks in this
-process get a deep copy and not an unpickled one, so that they have the same classes as the program.
+process get a deep copy and not an unpickled one, so that they have the same classes as the program. They also share
+its globals, so one that cannot be pickled is refused only when the topology is sent to a cluster.
 
 Tuples and state name the classes of their values. In a worker, `__main__` is not the user's script. So each pickle
 carries the script's classes of values, and puts them there.
@@ -18,13 +19,14 @@ import hashlib
 import io
 import pickle
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from types import CodeType, FunctionType, ModuleType
 from typing import Any, NewType
 
 import cloudpickle  # type: ignore[import-untyped]
 import msgspec
 
+from rainband.errors import InvalidTopology
 from rainband.topology.components import Component
 from rainband.topology.declared import Snapshot
 from rainband.topology.struct_classes import with_fields
@@ -33,6 +35,7 @@ PROTOCOL = 5
 CLASS_BYTES_MAX = 1 << 20  # a class is pickled with the globals that its methods use, which may be large
 TRIES_MAX = 200
 CACHED = type(functools.cache(len))
+SHIPPING_FIX = "Use rainband submit FILE, or import it from a module, together with the code that uses it"
 
 
 class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
@@ -40,16 +43,21 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
 
     Some classes that are written in C have a wrong one: that of `confluent_kafka.Producer` is `cimpl`. Pickled by
     value, they do not unpickle.
+
+    With `by_name`, it treats the classes and functions of `__main__` like those of an imported module.
     """
 
     modules: set[str]
     imported: set[str]
+    by_name = False
 
     def reducer_override(self, value: object) -> Any:
         if value is dataclasses.MISSING:  # fields are compared with it by identity, so a copy would count as a default
             return getattr, (dataclasses, "MISSING")
         if isinstance(value, (type, FunctionType, ModuleType)):
             self.modules.add(value.__name__ if isinstance(value, ModuleType) else str(value.__module__))
+        if self.by_name and _is_named_in_script(value):
+            return NotImplemented
         if isinstance(value, type) and "__msgspec_cache__" in vars(value):
             delattr(value, "__msgspec_cache__")  # left on a class that msgspec has decoded, and cannot be pickled
         if isinstance(value, type) and value.__module__ not in sys.modules:
@@ -69,6 +77,15 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         return reduced
 
 
+def _is_named_in_script(value: Any) -> bool:
+    if not isinstance(value, (type, FunctionType, CACHED)) or value.__module__ != "__main__":
+        return False
+    holder: object = sys.modules["__main__"]
+    for name in getattr(value, "__qualname__", "").split("."):
+        holder = getattr(holder, name, None)
+    return holder is value
+
+
 def _by_value(value: Any) -> tuple[object, ...]:
     if isinstance(value, NewType):
         return NewType, (value.__name__, value.__supertype__), {"__module__": "__main__"}
@@ -79,12 +96,15 @@ def with_cache(function: Any, parameters: Mapping[str, Any]) -> object:
     return functools.lru_cache(**parameters)(function)
 
 
-def _dumps(value: object, modules: set[str] | None = None, imported: set[str] | None = None) -> bytes:
+def _dumps(
+    value: object, modules: set[str] | None = None, imported: set[str] | None = None, *, by_name: bool = False
+) -> bytes:
     """The pickle. The modules of its code are added to `modules`, and those that loading it imports to `imported`."""
     with io.BytesIO() as file:
         pickler = _Pickler(file, PROTOCOL)
         pickler.modules = set() if modules is None else modules
         pickler.imported = set() if imported is None else imported
+        pickler.by_name = by_name
         pickler.dump(value)
         return file.getvalue()
 
@@ -93,17 +113,54 @@ def take_snapshot(component: object) -> tuple[Snapshot | None, str]:
     """A snapshot, or None and the reason, which names the attribute that cannot be copied."""
     modules: set[str] = set()
     imported: set[str] = set()
+    shipping_error = ""
     try:
         classes = _script_classes()
         data = _dumps(_WithClasses(classes, component) if classes else component, modules, imported)
     except Exception as error:
-        return None, _cannot_pickle(component, error)
+        shipping_error = _reason(error)
+        try:
+            data = _dumps(component, modules, imported, by_name=True)
+        except Exception as local_error:
+            return None, _cannot_pickle(component, local_error)
     try:
         original = copy_component(component, data)
         _check_unpickles(component)
     except Exception as error:
         return None, f"it can be pickled, but not unpickled ({_reason(error)})"
-    return Snapshot(original, data, hashlib.sha256(data).hexdigest(), frozenset(modules), frozenset(imported)), ""
+    digest = hashlib.sha256(data).hexdigest()
+    return Snapshot(original, data, digest, frozenset(modules), frozenset(imported), shipping_error), ""
+
+
+def check_shippable(snapshots: Iterable[tuple[str, Snapshot]]) -> None:
+    """Raises InvalidTopology, which names the object in the way, if a snapshot is valid only in this process."""
+    problems = [
+        f"'{name}' cannot be sent to a worker: it uses {_find_unshippable(taken.original)} of the running script, "
+        f"which cannot be pickled ({taken.shipping_error})"
+        for name, taken in snapshots
+        if taken.shipping_error
+    ]
+    if problems:
+        raise InvalidTopology(problems, SHIPPING_FIX)
+
+
+def _find_unshippable(component: object) -> str:
+    """Describe the innermost part of the script that the component needs, and that cannot be pickled by value."""
+    code = _code_copied_with(component, by_name=False)
+    own_functions = [part for part in code if getattr(part, "__globals__", {}).get("__name__") == "__main__"]
+    classes = [part for part in code if isinstance(part, type) and part.__module__ == "__main__"]
+    used = [(f"the global '{name}'", value) for name, value in _globals_of(own_functions)]
+    attributes = [(f"'{kind.__name__}.{name}'", value) for kind in classes for name, value in vars(kind).items()]
+    attributes = [(text, value) for text, value in attributes if not text.endswith(("__'", "._abc_impl'"))]
+    # A value that fails even by name is the cause. A class or function may only lead to it.
+    for by_name, candidates in ((True, used), (False, used), (True, attributes)):
+        for text, value in candidates:
+            try:
+                _dumps(value, by_name=by_name)
+            except Exception:
+                return f"{text} ({_kind(value)})"
+    names = [part.__qualname__ for part in reversed(code) if _is_named_in_script(part)]
+    return f"'{names[0]}'" if names else "an object"
 
 
 def _script_classes() -> dict[str, bytes]:
@@ -154,13 +211,13 @@ def _check_unpickles(component: object) -> None:
 
 
 def _cannot_pickle(component: object, error: Exception) -> str:
-    for name, value in _globals_copied_with(component):
+    for name, value in _globals_of(_code_copied_with(component, by_name=True)):
         try:
-            _dumps(value)
+            _dumps(value, by_name=True)
         except Exception as own_error:
             return (
-                f"it uses the global '{name}' ({_kind(value)}), which cannot be pickled ({_reason(own_error)}): create "
-                "it in open or prepare, which an object with __call__ can also have, or import it from a module"
+                f"it uses the global '{name}' ({_kind(value)}), which cannot be pickled ({_reason(own_error)}): import "
+                "the function that uses it from a module, or define that with def at the top level of the file"
             )
     path, culprit, reason = _culprit(component, "", _reason(error), [TRIES_MAX])
     if not path:
@@ -168,32 +225,37 @@ def _cannot_pickle(component: object, error: Exception) -> str:
     return f"its attribute '{path}' ({_kind(culprit)}) cannot be pickled ({reason}): create it in open or prepare"
 
 
-def _globals_copied_with(component: object) -> Iterator[tuple[str, object]]:
-    """The global values of the functions that are pickled by value, such as those of a script. Innermost first."""
+def _code_copied_with(component: object, by_name: bool) -> list[Any]:
+    """The classes and functions that are pickled by value, such as those of a script. Innermost first."""
     with io.BytesIO() as file, contextlib.suppress(Exception):
-        pickler = _FunctionFinder(file, PROTOCOL)
-        pickler.modules, pickler.imported, pickler.functions = set(), set(), []
+        pickler = _CodeFinder(file, PROTOCOL)
+        pickler.modules, pickler.imported, pickler.code = set(), set(), []
+        pickler.by_name = by_name
         pickler.dump(component)
-    for function in reversed(pickler.functions):
+    return pickler.code[::-1]
+
+
+def _globals_of(parts: Iterable[object]) -> Iterator[tuple[str, object]]:
+    """The names and values of the globals that the functions among `parts` read."""
+    for function in [part for part in parts if isinstance(part, FunctionType)]:
         codes = [function.__code__]
         for code in codes:  # which grows
             codes += [inner for inner in code.co_consts if isinstance(inner, CodeType)]
         instructions = [instruction for code in codes for instruction in dis.get_instructions(code)]
         names = [instruction.argval for instruction in instructions if instruction.opname == "LOAD_GLOBAL"]
         for name in dict.fromkeys(names):
-            if not isinstance(value := function.__globals__.get(name), type | FunctionType):
-                yield name, value
+            yield name, function.__globals__.get(name)
 
 
-class _FunctionFinder(_Pickler):
-    """Records the functions that it pickles by value."""
+class _CodeFinder(_Pickler):
+    """Records the classes and functions that it pickles by value."""
 
-    functions: list[FunctionType]
+    code: list[Any]
 
     def reducer_override(self, value: object) -> Any:
         reduced = super().reducer_override(value)
-        if isinstance(value, FunctionType) and reduced is not NotImplemented:
-            self.functions.append(value)
+        if isinstance(value, type | FunctionType) and reduced is not NotImplemented:
+            self.code.append(value)
         return reduced
 
 
@@ -204,7 +266,7 @@ def _culprit(value: object, path: str, reason: str, tries: list[int]) -> tuple[s
             break
         tries[0] -= 1
         try:
-            _dumps(part)
+            _dumps(part, by_name=True)
         except Exception as error:
             return _culprit(part, name, _reason(error), tries)
     return path, value, reason

@@ -9,10 +9,11 @@ from types import ModuleType
 import msgspec
 import pytest
 
-from rainband import InvalidTopology
+from rainband import InvalidTopology, run_topology
 from rainband.messaging.values import decode_rows, encode_rows
 from rainband.models import model_fields
-from rainband.topology.snapshot import take_snapshot
+from rainband.packaging.bundle import build_bundle
+from rainband.topology.snapshot import check_shippable, take_snapshot
 
 SCRIPT = """
 import threading
@@ -151,7 +152,7 @@ from rainband.streams import StreamBuilder
 llm_client = threading.Lock()
 
 def ask(text):
-    return [llm_client for _ in text]
+    return [llm_client.locked() for _ in text]
 
 class Asks(Bolt):
     def execute(self, tup):
@@ -162,10 +163,40 @@ builder.source(["rain"]).map(lambda text: ask(text)).print()
 """
 
 
-def test_a_global_that_cannot_be_pickled_is_named(monkeypatch):
+def run_script(monkeypatch, text):
     script = ModuleType("__main__")
     monkeypatch.setitem(sys.modules, "__main__", script)
-    exec(compile(GLOBAL_CLIENT, "job.py", "exec"), vars(script))
-    assert "it uses the global 'llm_client' (_thread.lock)" in take_snapshot(script.Asks())[1]
-    with pytest.raises(InvalidTopology, match=r"the global 'llm_client' .*\(job\.py:16\)"):
-        script.builder.create_topology()
+    exec(compile(text, "job.py", "exec"), vars(script))
+    return script
+
+
+@pytest.mark.slow
+def test_a_global_that_cannot_be_pickled_runs_locally_and_is_named_when_shipped(monkeypatch, tmp_path):
+    topology = run_script(monkeypatch, GLOBAL_CLIENT).builder.create_topology()
+    assert not run_topology(topology).errors()
+    with pytest.raises(InvalidTopology, match=r"the global 'llm_client' \(_thread.lock\)") as refusal:
+        build_bundle(topology, tmp_path)
+    assert refusal.value.fix.startswith("Use rainband submit")
+
+
+@pytest.mark.parametrize(
+    ("body", "name"),
+    [
+        ("    lock = llm_client", "'Uses.lock'"),
+        ("    def execute(self, tup): show(tup)", "the global 'show'"),
+        ("    def execute(self, tup, lock=llm_client): pass", "'Uses'"),
+    ],
+)
+def test_other_objects_of_a_script_are_named_when_shipped(monkeypatch, body, name):
+    text = f"{GLOBAL_CLIENT}\nimport functools\n@functools.singledispatch\ndef show(x): pass\nclass Uses(Bolt):\n{body}"
+    taken, _ = take_snapshot(run_script(monkeypatch, text).Uses())
+    with pytest.raises(InvalidTopology, match=f"it uses {name} "):
+        check_shippable([("uses", taken)])
+
+
+def test_what_no_way_of_running_can_copy_is_refused_at_once(monkeypatch):
+    script = run_script(monkeypatch, f"{GLOBAL_CLIENT}\nunnamed = lambda: llm_client")
+    bolt = script.Asks()
+    bolt.client = script.llm_client
+    assert "its attribute 'client' (_thread.lock)" in take_snapshot(bolt)[1]
+    assert "it uses the global 'llm_client' (_thread.lock)" in take_snapshot(script.unnamed)[1]
