@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import decimal
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
@@ -184,6 +185,10 @@ class LocalCluster:
             topology_id = self._processes.submit(topology, active, replace, wait_s, start_from, adjustments)
         else:
             self.do(lambda engine: engine.storage.check_name(running.name))
+            if isinstance(self._driver, ThreadDriver):
+                # On a cluster, plain bolts run on the thread that has imported their module.
+                decimal_context = decimal.getcontext().copy()
+                self.do(lambda engine: decimal.setcontext(decimal_context))
             savepoint = upload_start_savepoint(self, start_from, replace)
             if savepoint is None and not replace:
                 savepoint = self.do(lambda engine: engine.storage.earlier_state(topology.plan, engine, adjustments))

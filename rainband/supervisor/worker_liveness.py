@@ -19,6 +19,7 @@ from dataclasses import dataclass
 PATIENCE = 10.0
 LOOKED_AWAY_S = 5.0
 BUSY_SHARE = 0.01
+WAIT_ADVICE = "If a call waits for a subprocess or a service, set blocking = True in its class"
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +58,7 @@ class WorkerLiveness:
         if sample.stopped and now - self.passed_at >= self.timeout_s:
             return f"stopped by a signal for {now - self.passed_at:.0f} s"
         if now - max(self.passed_at, self.busy_at) >= self.timeout_s * PATIENCE:
-            return f"neither progress nor CPU use for {now - self.passed_at:.0f} s"
+            return f"neither progress nor CPU use for {now - self.passed_at:.0f} s. {WAIT_ADVICE}"
         return ""
 
     def standstill(self, now: float) -> str:
@@ -67,4 +68,5 @@ class WorkerLiveness:
             return ""
         self.is_reported = True
         doing = "computing" if now - self.busy_at < silent_s / 2 else "waiting"
-        return f"in one call for {silent_s:.0f} s ({doing}), which blocks its whole worker"
+        text = f"in one call for {silent_s:.0f} s ({doing}), which blocks its whole worker"
+        return f"{text}. {WAIT_ADVICE}" if doing == "waiting" else text

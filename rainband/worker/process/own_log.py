@@ -5,9 +5,12 @@ from __future__ import annotations
 import logging
 import sys
 from collections.abc import Callable
+from typing import Any
 
 from rainband.logs.lines import STREAMS, TEXT, USER_ERRORS, JsonFormat, LineHandler, Origin, PrintedLines
 from rainband.worker.process.logfile import LogFile
+
+BASIC_CONFIG_IGNORED = "logging.basicConfig was ignored, because the worker has configured logging. Pass force=True"
 
 
 class OwnLog:
@@ -19,11 +22,21 @@ class OwnLog:
     def __init__(self, log: LogFile, as_json: bool, origin: Callable[[], Origin]) -> None:
         self._handler = LineHandler(log.put, JsonFormat(origin)) if as_json else logging.StreamHandler()
         logging.basicConfig(level=logging.INFO, format=TEXT, handlers=[self._handler])
+        self._real_basic_config = logging.basicConfig
+        self._has_warned = False
+        logging.basicConfig = self._basic_config
         logging.getLogger(USER_ERRORS).addFilter(self._repair_first)
         for name in STREAMS if as_json else ():
             stream = PrintedLines(name, log.put, origin).as_text()
             setattr(sys, name, stream)
             setattr(sys, f"__{name}__", stream)
+
+    def _basic_config(self, **options: Any) -> None:
+        """Replaces `logging.basicConfig`, which works in local runs, but silently does nothing beside our handler."""
+        if not (options.get("force") or self._has_warned) and self._handler in logging.getLogger().handlers:
+            self._has_warned = True
+            logging.getLogger("rainband.worker").warning(BASIC_CONFIG_IGNORED)
+        self._real_basic_config(**options)
 
     def _repair_first(self, record: logging.LogRecord) -> bool:
         self.repair()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from rainband.supervisor.worker_liveness import PATIENCE, ProcessSample, WorkerLiveness
+from rainband.supervisor.worker_liveness import PATIENCE, WAIT_ADVICE, ProcessSample, WorkerLiveness
 
 TIMEOUT_S = 30.0
 
@@ -37,6 +37,7 @@ def test_a_stop_shorter_than_the_timeout_is_forgiven() -> None:
 def test_a_worker_that_only_waits_is_given_up_late() -> None:
     verdict = looks([(float(s), ProcessSample(1, 0.5, False)) for s in range(400)])
     assert verdict.startswith(f"{TIMEOUT_S * PATIENCE:g}: neither progress nor CPU use")
+    assert "blocking = True" in verdict
 
 
 def test_time_in_which_nobody_looked_does_not_count() -> None:
@@ -54,7 +55,7 @@ def test_a_standstill_is_told_once_each_time() -> None:
         told.append(pulse.standstill(float(second)))
     assert [(at, text) for at, text in enumerate(told) if text] == [
         (30, "in one call for 30 s (computing), which blocks its whole worker"),
-        (130, "in one call for 30 s (waiting), which blocks its whole worker"),
+        (130, f"in one call for 30 s (waiting), which blocks its whole worker. {WAIT_ADVICE}"),
     ]
 
 
