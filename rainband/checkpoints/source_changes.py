@@ -6,12 +6,13 @@ capture source without a snapshot has CHANGES_ONLY. It is "" if the spout has no
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from rainband.checkpoints.mapping import StateMapping
+    from rainband.topology.plan import ComponentPlan
 
 CHANGES_ONLY = "changes only"
 PLACES = {
@@ -24,6 +25,17 @@ PLACES = {
 EXACT_RESTART = "deploy with --drop-state '*', and set owns_table on the sinks or empty their tables"
 SNAPSHOT_HARM = "rows that were deleted since it last ran may stay in a mirror, and totals may count rows twice"
 NEW_SNAPSHOT = f"the spout starts with a new snapshot, so {SNAPSHOT_HARM}. For exact results, {EXACT_RESTART}"
+READING_AHEAD = ("rainband.sources.iterables:IterableSpout", "rainband.streams.iterables:ElementSpout")
+
+
+def read_ahead_warnings(stopping: Iterable[ComponentPlan]) -> list[str]:
+    """Return a warning for each of these components that drops what it has taken from an iterator when it stops."""
+    return [
+        f"spout {spout.id} reads ahead in its iterator, so about 1,000 items may be lost when it stops. To read a "
+        "queue, use a connector, or a Spout whose next_tuple returns after each message"
+        for spout in stopping
+        if spout.type_name in READING_AHEAD and not spout.seeks
+    ]
 
 
 def start_text(start: str | float | datetime) -> str:

@@ -76,8 +76,9 @@ def dead_letters_command(
         print_json(stored)
     else:
         advice = advice_for_all(running, component) if late else []
-        replayed_to = [one.component for one in running.statistics().components.values() if one.got_replays]
-        print_text("\n".join([*lines(stored, name, late, replayed_to, newest), *advice]))
+        components = running.statistics().components.values()
+        unadvised = [bolt.component for bolt in components if bolt.got_replays or bolt.needs_event_time]
+        print_text("\n".join([*lines(stored, name, late, unadvised, newest), *advice]))
     return 0
 
 
@@ -132,11 +133,11 @@ def replay_letters(running: Running, component: str | None, yes: bool, as_json: 
 
 
 def lines(
-    found: StoredLetters, name: str, late: bool, replayed_to: Container[str] = (), newest: bool = False
+    found: StoredLetters, name: str, late: bool, unadvised: Container[str] = (), newest: bool = False
 ) -> Iterator[str]:
-    """The lines of text for people. How late a row was says nothing at a component that letters were `replayed_to`."""
+    """The lines of text for people. How late a row was says nothing at the `unadvised` components."""
     for letter in found.letters:
-        needed_s = None if letter.component in replayed_to else letter.lateness_needed_s
+        needed_s = None if letter.component in unadvised else letter.lateness_needed_s
         advice = "" if needed_s is None else f"; lateness_s = {math.ceil(needed_s)} would have kept it"
         at = f"{datetime.fromtimestamp(letter.at):%Y-%m-%d %H:%M:%S}"
         yield one_line(f"{at} {letter.component}: {letter.error}{advice}")

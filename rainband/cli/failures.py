@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from rainband.cli.output import one_line
 from rainband.metrics.causes import by_cause, cause_in
+from rainband.metrics.diagnosis import describe_held_rows
 from rainband.metrics.health import lateness_advice, rows
 from rainband.records.heartbeats import CLEANUP_CUT_OFF
 from rainband.records.spares import NO_SPARE
@@ -80,6 +81,10 @@ def slow_states(statistics: Statistics) -> list[str]:
     return [component.slow_state for component in statistics.components.values() if component.slow_state]
 
 
+def held_rows(statistics: Statistics) -> list[str]:
+    return [describe_held_rows(name) for name, component in statistics.components.items() if component.holds_rows]
+
+
 def evictions(statistics: Statistics) -> str:
     evicted = statistics.evicted
     return f"The store of dead letters and late rows was full, and has evicted {rows(evicted)}." if evicted else ""
@@ -87,7 +92,8 @@ def evictions(statistics: Statistics) -> str:
 
 def side_notes(statistics: Statistics) -> list[str]:
     """The warnings that statistics hold, apart from the findings of their health."""
-    return list(filter(None, [*late_rows(statistics), evictions(statistics), *slow_states(statistics)]))
+    notes = [*late_rows(statistics), evictions(statistics), *slow_states(statistics), *held_rows(statistics)]
+    return list(filter(None, notes))
 
 
 class FirstErrors:

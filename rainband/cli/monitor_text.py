@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
-from rainband.cli.failures import evictions, labelled, late_rows, slow_states
+from rainband.cli.failures import evictions, held_rows, labelled, late_rows, slow_states
 from rainband.cli.output import format_duration, one_line
 from rainband.metrics.diagnosis import sentence
 from rainband.records.health import Finding, see, text_of
@@ -41,7 +41,7 @@ def explanations(now: Statistics) -> list[str]:
     """What is wrong, the worst first, then what limits the speed, and the late rows of earlier minutes."""
     texts = [_with_cure(finding, now) for finding in now.health.findings]
     is_said = not now.diagnosis.cure and any(found.text == now.diagnosis.text for found in now.health.findings)
-    texts += ["" if is_said else _with_cure(now.diagnosis, now), now.standstill]
+    texts += ["" if is_said else _with_cure(now.diagnosis, now), now.standstill, *held_rows(now)]
     if all(finding.kind != "late_rows" for finding in now.health.findings):
         texts += late_rows(now)
     texts += [*slow_states(now), evictions(now), now.scaling and sentence(f"Last decision: {now.scaling}")]

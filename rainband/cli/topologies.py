@@ -215,6 +215,7 @@ def rebalance_command(
 
 def side_effects(earlier: Statistics, moved: Collection[str], plan: Plan) -> Iterator[str]:
     """What may change the results, now that these components have `moved` or have more tasks."""
+    from rainband.checkpoints.source_changes import read_ahead_warnings
     from rainband.client.running import positioned
     from rainband.nimbus.autoscaling.sizing import feeds_keyed_sink
 
@@ -225,6 +226,7 @@ def side_effects(earlier: Statistics, moved: Collection[str], plan: Plan) -> Ite
         had_position = name in positioned(earlier) if earlier.workers_running else now.seeks
         if now.kind == "spout" and not had_position:
             yield f"spout {name} had no position, so it was reopened"
+            yield from read_ahead_warnings([now])
         is_divided = now.kind == "bolt" and now.tasks > was.tasks == 1 and not (now.key_fields or now.stateful)
         if is_divided and feeds_keyed_sink(plan, name):
             yield f"rows may now overtake each other in {name}, so in a sink an older one could replace a newer one"

@@ -11,6 +11,7 @@
 from __future__ import annotations
 
 import contextlib
+import logging
 import secrets
 from collections.abc import Callable
 from functools import partial
@@ -18,6 +19,7 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
+from rainband.checkpoints.source_changes import read_ahead_warnings
 from rainband.client.blobs import Control, expect, is_uploaded
 from rainband.client.kept_settings import with_kept_settings, with_state_changes_of
 from rainband.client.savepoints import POLL_MAX_S, Adjustments, take_over_state
@@ -33,8 +35,9 @@ from rainband.errors import (
 )
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.deploys import CheckLoad, CopiedEarly, CopyEarly, GetVersions, KeptVersion, LoadChecked, Versions
-from rainband.records.requests import Done, Submit, TakeSavepoint
+from rainband.records.requests import Done, GetTopology, Submit, TakeSavepoint
 from rainband.records.spares import SPARES, AbandonDeploy, StartSpares
+from rainband.records.statistics import TopologySummary
 from rainband.topology.plan import Plan
 
 SAVEPOINT_TRIES = 3
@@ -55,6 +58,7 @@ def with_fresh_savepoint(attempt: Callable[[], R]) -> R:
 def deploy(control: Control, request: Submit, adjustments: Adjustments, pause: Callable[[float], None]) -> Done:
     """Complete `request` with the state that it starts from, and send it. Raises Refused."""
     if request.replace:
+        _log_read_ahead(control, request)
         request = with_kept_settings(control, request)
     elif request.start_from is not None and request.start_from.plan:
         request = with_state_changes_of(Plan.decode(request.start_from.plan), request)
@@ -82,6 +86,16 @@ def _await_load(control: Control, request: CheckLoad | StartSpares, wait: Callab
     while not (answer := expect(control.call(request), LoadChecked)).done:
         wait()
     return answer
+
+
+def _log_read_ahead(control: Control, request: Submit) -> None:
+    """Warn a program that deploys of the items that it may lose. The command line has printed its review instead."""
+    if Plan.decode(request.plan).submission:
+        return
+    with contextlib.suppress(TopologyNotFound, TopologyUnreadable):
+        running = Plan.decode(expect(control.call(GetTopology(request.name)), TopologySummary).plan)
+        for warning in read_ahead_warnings(running.components.values()):
+            logging.getLogger("rainband.topology").warning(warning)
 
 
 def _hand_over(control: Control, request: Submit, adjustments: Adjustments, pause: Callable[[float], None]) -> Done:

@@ -15,7 +15,13 @@ from msgspec.structs import replace
 from rainband.checkpoints.key_changes import find_key_changes
 from rainband.checkpoints.mapping import OPTIONAL, StateMapping, how_to_fix, keeps_nothing, savepoint_of_positions
 from rainband.checkpoints.new_columns import QUERY, NewColumns, notice_of
-from rainband.checkpoints.source_changes import describe_start, field_notices, snapshot_notices, start_notices
+from rainband.checkpoints.source_changes import (
+    describe_start,
+    field_notices,
+    read_ahead_warnings,
+    snapshot_notices,
+    start_notices,
+)
 from rainband.client.kept_settings import changed_settings, kept_settings
 from rainband.client.savepoints import Adjustments
 from rainband.config.masking import masked
@@ -82,6 +88,8 @@ def review_deploy(
             f"the {'running' if running else 'saved'} version of {new.name} has requirements, but {successor} has "
             f"none, so its workers will lack those packages{'' if rollback_to else REQUIREMENTS_FIX}"
         )
+    if running:
+        review.warnings += read_ahead_warnings(running.components.values())
     if rollback_to and with_state:  # the current state plays no part
         review.repeats = repeated(new, moment(rollback_to.version.ended_at or 0.0))
         return review

@@ -36,7 +36,7 @@ class NewsWatcher:
         workers = self.engine.running_workers()
         spouts = [spout for worker in workers for spout in worker.wiring.local_spouts.values()]
         self.is_ending = all(spout.exhausted for spout in spouts)
-        state = [(w.state, w.user_errors.failure, sum(w.errors.total.values()), len(w.errors.fresh)) for w in workers]
+        state = [(w.state, w.user_errors.failure, sum(w.errors.total.values()), w.errors.notices) for w in workers]
         if (self.is_ending, state) != self.seen:
             self.seen = self.is_ending, state
             self.changed_at, self.is_settled = now, False

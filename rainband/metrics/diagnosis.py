@@ -19,6 +19,7 @@ from msgspec import structs
 
 from rainband.metrics.terms import USUAL_TERMS, ComponentTerms, SourceTerms, Terms
 from rainband.records.health import Hint, see
+from rainband.records.heartbeats import HELD_ROWS
 from rainband.records.placement import TopologyStatus
 from rainband.records.statistics import (
     Cause,
@@ -74,7 +75,7 @@ def diagnose(statistics: Statistics, has_budget: bool = False, terms: Terms = US
     if (sink := _slow_writes(statistics, terms)) is not None:
         return sink
     if held_back.blocked < HELD_BACK and not waits_for_turn and not piles_up:
-        busiest = max(spouts.values(), key=lambda spout: (spout.busy, spout.emitted_per_s))
+        busiest = max(spouts.values(), key=lambda spout: (spout.holds_rows, spout.busy, spout.emitted_per_s))
         return _slow_source(busiest, _unwritten_rows(statistics, terms) or _unread_rows(spouts.values()))
     if beside:
         return _slow_bolt(statistics, max(beside, key=lambda task: task.busy).component, [], terms)
@@ -196,6 +197,8 @@ def _failing(statistics: Statistics, bolt: ComponentStatistics) -> Diagnosis:
 def _slow_source(spout: ComponentStatistics, backlog: str | Hint = "") -> Diagnosis:
     """Explain that nothing holds the spouts back. `backlog` says where rows wait nevertheless."""
     name = spout.component
+    if spout.holds_rows:
+        return Diagnosis(Cause.SLOW_SOURCE, describe_held_rows(name), component=name)
     if spout.busy >= FULL:
         text = f"The source is the limit: `{name}` spends {percent(spout.busy)} of its time in next_tuple."
         cure = backlog or "Read more per call, or give it more tasks and workers."
@@ -206,6 +209,10 @@ def _slow_source(spout: ComponentStatistics, backlog: str | Hint = "") -> Diagno
         return Diagnosis.of(Cause.SLOW_SOURCE, text, backlog, name)
     text = f"Keeping up, with spare capacity: `{name}` is waiting for new rows {idle}"
     return Diagnosis(Cause.SLOW_SOURCE, text, component=name)
+
+
+def describe_held_rows(spout: str) -> str:
+    return f"In `{spout}`, {HELD_ROWS}."
 
 
 def _unread_rows(spouts: Iterable[ComponentStatistics]) -> str:

@@ -360,6 +360,8 @@ def given_up_before(now: Statistics, lately: Lately) -> Iterator[Finding]:
 
 def lateness_advice(component: ComponentStatistics) -> str:
     """The sentence that says how to keep a component's late rows, or ''."""
+    if component.needs_event_time:
+        return "A time that a bolt sets cannot move the watermark. Give the spout an event_time function instead."
     if component.lateness_needed_s is None:
         return "A replayed row is late if its window has closed." if component.got_replays else ""
     but = ", except replayed ones" if component.got_replays else ""
@@ -368,5 +370,7 @@ def lateness_advice(component: ComponentStatistics) -> str:
 
 def lateness_setting(component: ComponentStatistics) -> str:
     """The lateness that a component needs, as its author would write it."""
+    if component.needs_event_time:
+        return "the time in an event_time function of the spout, not in a bolt"
     seconds = f"{component.lateness_needed_s:.0f}"
     return f"{seconds} s more in the INTERVAL of the WATERMARK" if component.is_sql else f"lateness_s = {seconds}"

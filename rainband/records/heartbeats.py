@@ -226,6 +226,8 @@ class TaskCount(Record, frozen=True):
     ] = ()
     dead_letter_error: Annotated[str, measures.Text("The error of the last row that used up its retries")] = ""
     retry_error: Annotated[str, measures.Text("The error of the oldest row that is waiting for a retry")] = ""
+    sets_event_time: Annotated[bool, measures.Flag("Whether it emits times that cannot move the watermark")] = False
+    holds_rows: Annotated[bool, measures.Flag("Whether a `next_tuple` has held its rows for 10 s or more")] = False
 
 
 TASK_MEASURES = collect_measures(TaskCount)
@@ -324,6 +326,10 @@ class DiskSpace(Record, frozen=True):
 
 
 CLEANUP_CUT_OFF = "cleanup_cut_off"  # the code of a `SlotProcess.cut_off`
+HELD_ROWS = (  # what `TaskCount.holds_rows` means
+    "next_tuple has held emitted rows for over 10 s, because they are sent only when it returns. Return after each "
+    "message, instead of looping over the consumer"
+)
 
 
 class SlotProcess(Record, frozen=True):

@@ -252,6 +252,10 @@ class ComponentStatistics(Record, frozen=True):
     suggested_waits_out: tuple[str, ...] = ()
     dead_letter_error: str = ""
     retry_error: str = ""
+    sets_event_time: bool = False
+    needs_event_time: bool = False
+    """Whether it has late rows below a bolt that `sets_event_time`, so that its spout needs an `event_time`."""
+    holds_rows: bool = False
 
 
 check_exports(TASK_MEASURES, "task", TaskStatistics)

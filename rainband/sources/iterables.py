@@ -38,6 +38,9 @@ class IterableSpout(SourceSpout[Model]):
     the same items each time, pass `repeatable=True`: items that were already read are then skipped, which makes it
     exactly-once too.
 
+    An iterator is read up to 1,000 items ahead, so do not iterate over the consumer of a queue: a deploy or a crash
+    loses those messages. Use a connector, or a `Spout` whose `next_tuple` returns after each message.
+
     >>> builder = TopologyBuilder("prices")
     >>> builder.set_spout("prices", IterableSpout([{"item": "tea", "cents": 300}]))
     >>> complete_topology(builder.create_topology()).emitted("prices")

@@ -143,3 +143,4 @@ def test_two_hosts_recover_although_prepare_works_only_once_in_a_process(cluster
     assert sum(error.count for error in errors if "registered already" in error.error) == 1
     assert any("functools.cache" in error.error for error in errors)
     assert not any("exit code" in error.error for error in errors)
+    running.kill(wait_s=0)

@@ -62,6 +62,7 @@ def waiting_from(name: str, plan: Plan) -> tuple[str, ...]:
 def with_tallies(statistics: Statistics, tallies: Mapping[str, Tally], plan: Plan) -> Statistics:
     """Add the totals. Those of the topology include components that a deploy has removed."""
     components = dict(statistics.components)
+    setting_times = [name for name, component in components.items() if component.sets_event_time]
     for name in tallies.keys() & components.keys() & plan.components.keys():
         tally, needed_s = tallies[name], lateness_needed_s(name, tallies, plan)
         components[name] = msgspec.structs.replace(
@@ -69,6 +70,7 @@ def with_tallies(statistics: Statistics, tallies: Mapping[str, Tally], plan: Pla
             dead_letters=tally.dead_letters,
             late=tally.late,
             lateness_needed_s=needed_s,
+            needs_event_time=bool(tally.late) and any(name in plan.downstream(bolt) for bolt in setting_times),
             got_replays=got_replays(name, tallies, plan),
             replays_late_for=waiting_from(name, plan) if tally.dead_letters else (),
             is_sql=plan.components[name].is_sql,

@@ -48,7 +48,8 @@ export function latenessAdvice(now) {
     howToKeep(one)));
 }
 
-function howToKeep({ lateness_needed_s: needed, got_replays, is_sql }) {
+function howToKeep({ lateness_needed_s: needed, got_replays, is_sql, needs_event_time }) {
+  if (needs_event_time) return ["A time that a bolt sets cannot move the watermark. Give the spout an ", h("code", null, "event_time"), " function instead."];
   if (needed === null) return got_replays && "A replayed row is late if its window has closed.";
   const setting = is_sql ? `Adding ${needed} s to the WATERMARK interval` : h("code", null, `lateness_s = ${needed}`);
   return [setting, ` would have kept them${got_replays ? ", except replayed ones" : ""}.`];

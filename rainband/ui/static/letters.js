@@ -45,7 +45,7 @@ export class LettersPage {
     const sorted = (letters) => (this.newest ? [...letters].reverse() : letters);
     const orders = Object.entries(ORDERS).filter(([order]) => !late || order !== "error").map(([order, text]) =>
       h("option", { key: order, value: order, selected: order === this.order }, text));
-    const row = (one, error) => letter(this.name, one, now?.components[one.component]?.got_replays, now?.labels, error);
+    const row = (one, error) => letter(this.name, one, now?.components[one.component], now?.labels, error);
     // Workers of an earlier release send no groups.
     const list = () => (found.groups.length ? groupList(found, row, now?.labels)
       : h("ol", { key: "letters", class: "letters" }, sorted(found.letters).map((one) => row(one, one.error))));
@@ -123,12 +123,12 @@ function groupList({ groups, kept }, row, labels) {
     others > 0 && h("li", { key: "others" }, h("h2", null, h("b", null, count(others, "row")), " with other errors")));
 }
 
-/** After a replay, how late a row was says nothing about the disorder of the source. */
-function letter(topology, one, gotReplays, labels, error) {
+/** After a replay, or without an event_time, how late a row was says nothing about the disorder of the source. */
+function letter(topology, one, component, labels, error) {
   const from = one.origin || (one.source !== one.component && labelOf(labels, one.source));
   return h("li", { key: one.id }, error && h("strong", null, error),
     h("p", { class: "facts" }, `${dayAndClock(one.at)} at `, words(`\`${one.component}\``, null, (name) => linkOf(topology, name), labels), from && `, from ${from}`,
-      one.lateness_needed_s > 0 && !gotReplays && `; lateness_s = ${Math.ceil(one.lateness_needed_s)} would have kept it`),
+      one.lateness_needed_s > 0 && !component?.got_replays && !component?.needs_event_time && `; lateness_s = ${Math.ceil(one.lateness_needed_s)} would have kept it`),
     fields(one.values), one.state !== null && one.state !== undefined && h("details", null, h("summary", null, "State"), h("code", null, shown(one.state))));
 }
 

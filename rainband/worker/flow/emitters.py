@@ -88,6 +88,7 @@ class Emitter:
         self.pickle_types = setup.pickle_types
         self.active = False
         self.check_thread: Callable[[], object] | None = None  # set if user code has started threads
+        self.check_time: Callable[[float], bool] | None = None  # see bolts/own_times.py
         self.time = 0.0
 
     @property
@@ -144,7 +145,13 @@ class Emitter:
                 "Pass seconds since 1970, such as tup.time, or a datetime with a time zone",
             )
         row = self.checked(values, out)
+        if self.check_time is not None and seconds != self.input_time() and not self.check_time(seconds):
+            self.check_time = None
         return (*row, seconds) if out.timed else row
+
+    def input_time(self) -> float:
+        """The time of the tuple that is being executed."""
+        return self.time
 
     def dated(self, row: tuple[object, ...], out: OutputStream) -> tuple[object, ...]:
         """Add the event time. A bolt's rows have the time of the tuple that is being executed."""

@@ -71,6 +71,9 @@ class TransactionEmitter(BoltEmitter):
         self.anchor = anchor
         self.at_once = True
 
+    def input_time(self) -> float:
+        return self.call.time
+
     def dated(self, row: tuple[object, ...], out: OutputStream) -> tuple[object, ...]:
         return row + (self.call.time,)
 

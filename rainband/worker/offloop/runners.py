@@ -96,7 +96,10 @@ class ThreadCallRunner:
             except BaseException as error:
                 call.error = error
             CURRENT_CALL.set(None)
-            self.results.put(call)
+            if call.gives_way:
+                self.calls.put(call)
+            else:
+                self.results.put(call)
 
 
 def cancel_work(tasks: dict[asyncio.Task[None], OffLoopCall]) -> list[asyncio.Task[None]]:

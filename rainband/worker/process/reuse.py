@@ -20,7 +20,7 @@ from rainband.records.placement import Assignment
 NO_REUSE_S = 600.0
 NO_REUSE_NOTICE = (
     "open or prepare failed when it ran again in the same process. For ten minutes, this topology recovers in new "
-    "processes, which is slower. Move set-up that works only once into a function with @functools.cache"
+    "processes, which is slower. Move set-up that works only once into a module's function with @functools.cache"
 )
 
 

@@ -45,6 +45,7 @@ class ErrorReports:
         self.limit: int = config["topology.max.error.report.per.interval"]
         self.masked: tuple[str, ...] = config.get("topology.tap.mask", ())
         self.total: dict[int, int] = {}
+        self.notices = 0
         self.fresh: list[ErrorRecord] = []
         self.recurring: dict[tuple[str, str], Recurring] = {}
         self.given_up: dict[tuple[str, str], ErrorRecord] = {}
@@ -98,6 +99,7 @@ class ErrorReports:
 
     def tell(self, component: str, task: int, text: str, wall: float, code: str = "") -> None:
         """Report a text that is no error itself, but may explain many. It is neither counted nor held back."""
+        self.notices += 1
         text = without_surrogates(text)[:2000]
         self.fresh.append(ErrorRecord(component, task, self.host, self.port, wall, text, count=0, code=code))
         self.echo(self.fresh[-1])
