@@ -437,7 +437,7 @@ class Statistics(Record, frozen=True, tag="statistics"):
     rebalance_outcome: RebalanceOutcome | None = None
     """How the last rebalance ended, or None from a Nimbus before 0.6.0."""
     window_repair: WindowRepair | None = None
-    """What to do about dead letters that may be late when they are replayed, or None if there are none."""
+    """What to do about dead letters that may be late when they are replayed, if there is any advice."""
     acked_when: str = ""
     """When a row counts as acked: once it is "processed", or once it is "saved" in a checkpoint, although its tuples
     may still be queued. It is "mixed" if either may apply, and empty from a Nimbus before 0.9.0.

@@ -49,13 +49,13 @@ def find_blame(entry: TopologyEntry, errors: Sequence[ErrorRecord], tallies: Map
     return Blame(good_version, entry.row.version, rows, tuple(sorted(fingerprints)))
 
 
-def advise_repair(entry: TopologyEntry, blame: Blame | None, late_for: set[str]) -> WindowRepair:
+def advise_repair(entry: TopologyEntry, blame: Blame | None, late_for: set[str]) -> WindowRepair | None:
     """Return the advice for dead letters that would be late for the bolts in `late_for`."""
     has_windows = any(entry.plan.components[name].has_records for name in late_for)
     results = "closed windows" if has_windows else "results"
     harm = f"If replayed rows are late, {results} stay incomplete."
     if blame is None:
-        return WindowRepair(harm)
+        return WindowRepair(harm) if has_windows else None  # an `in_order` bolt can take them out of order
     version = blame.good_version
     kept = next((kept for kept in entry.row.earlier if kept.version.number == version), None)
     if kept is None or kept.savepoint is None:

@@ -1,6 +1,6 @@
 """The demo's progress lines without a terminal."""
 
-from unittest.mock import Mock
+from types import SimpleNamespace
 
 from rainband.cli.demo import DemoRun, _watch
 from rainband.cli.display import Display
@@ -9,9 +9,9 @@ from rainband.records.statistics import Statistics
 
 def test_the_last_line_has_the_final_counts_although_all_lines_were_acked_before(monkeypatch, tmp_path, capsys):
     reports = [Statistics("job", acked=50), Statistics("job", acked=100), Statistics("job", acked=100, drained=True)]
-    running = Mock(statistics=lambda: reports.pop(0))
+    running = SimpleNamespace(statistics=lambda: reports.pop(0))
     monkeypatch.setattr("rainband.demo.topology.read_counts", lambda *_, **__: [("the", 7 if reports else 12)])
     monkeypatch.setattr(Display, "pause", lambda self: None)
-    _watch(running, DemoRun(100, []), tmp_path, None, Display(), Mock(now=lambda: 0.0))
+    _watch(running, DemoRun(100, []), tmp_path, None, Display(), SimpleNamespace(now=lambda: 0.0))
     lines = capsys.readouterr().out.splitlines()
     assert lines == ["lines     50 of 100 read", "lines     100 of 100 counted; top words: the 12"]

@@ -3,7 +3,7 @@
 import asyncio
 import json
 import re
-from unittest.mock import Mock
+from types import SimpleNamespace
 
 import pytest
 
@@ -203,12 +203,14 @@ def test_windows_stay_incomplete_if_the_spout_cannot_go_back(job):
         ({}, {"spout": Undated}, {}, "would get a new time"),
         ({"has_window": False}, {}, {}, "does not compute them"),
         ({}, {}, {"savepoint": None}, "the state of version 1 is not kept"),
-        ({}, {}, {"version": Mock(number=2)}, "the state of version 1 is not kept"),
+        ({}, {}, {"version": SimpleNamespace(number=2)}, "the state of version 1 is not kept"),
     ],
 )
 def test_no_rollback_is_advised_if_it_cannot_help(old, new, kept, reason):
-    earlier = Mock(**{"version": Mock(number=1), "plan": ads(**old).plan.encode(), **kept})
-    entry = Mock(plan=ads(**new).plan, row=Mock(earlier=[earlier]))
+    earlier = SimpleNamespace(
+        **{"version": SimpleNamespace(number=1), "plan": ads(**old).plan.encode(), "savepoint": object(), **kept}
+    )
+    entry = SimpleNamespace(plan=ads(**new).plan, row=SimpleNamespace(earlier=[earlier]))
     repair = advise_repair(entry, Blame(1, 2, 50, ()), {"views"})
     assert repair.rollback_to == 0
     assert reason in repair.advice
@@ -219,8 +221,9 @@ def test_no_rollback_is_advised_if_it_cannot_help(old, new, kept, reason):
     [("parse", True, 6, True), ("parse", False, 6, False), ("parse", True, 5, False), ("table", True, 6, False)],
 )
 def test_only_new_errors_with_new_dead_letters_above_a_window_are_blamed(component, is_new, total, is_blamed):
-    entry = Mock(plan=ads().plan, row=Mock(deploy=Deploy(0.0, rollback_to=1, letters_before={component: 5})))
-    error = Mock(component=component, is_new=is_new, error="KeyError", cause="")
+    deploy = Deploy(0.0, rollback_to=1, letters_before={component: 5})
+    entry = SimpleNamespace(plan=ads().plan, row=SimpleNamespace(version=2, deploy=deploy))
+    error = SimpleNamespace(component=component, is_new=is_new, error="KeyError", cause="")
     assert bool(find_blame(entry, [error], {component: Tally(dead_letters=total)})) == is_blamed
 
 
