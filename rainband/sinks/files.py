@@ -17,7 +17,7 @@ from rainband.formats import Format, Json, text_of
 from rainband.formats.encoding import FILE_FORMATS, FileEncoder, checked_format
 from rainband.formats.fields import Fields
 from rainband.formats.plain import columns_of, plain, runs_of
-from rainband.sinks.folders import RemoteFolder, describe_merged_partition, folder_at, warn_if_deleted_with_topology
+from rainband.sinks.folders import RemoteFolder, find_merged_folder, folder_at, warn_if_deleted_with_topology
 from rainband.sinks.keys import field_names
 from rainband.sinks.refusals import encode_batch
 from rainband.sinks.staging import STAGED, Piece, Stage, publish
@@ -126,10 +126,13 @@ class FileSink(Sink):
             raise
         self.__stage = stage
         while stage.written_partitions:
-            notice = describe_merged_partition(str(self.folder), stage.written_partitions.pop())
-            if notice and self.__context is not None and not self.__has_reported_merge:
+            names = find_merged_folder(f"{self.folder}/{stage.written_partitions.pop()}")
+            if names and self.__context is not None and not self.__has_reported_merge:
                 self.__has_reported_merge = True
-                self.__context.report_notice(notice)
+                self.__context.report_notice(
+                    f"the disk of {self.folder} ignores case, so the rows of {names[0]} are in the folder {names[1]}, "
+                    "and readers of the path get that value. Normalize the field, or use another disk"
+                )
 
     def __new_stage(self) -> Stage:
         folder = folder_at(str(self.folder))

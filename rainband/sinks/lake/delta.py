@@ -7,6 +7,7 @@ refuses to if one of them has the same identifier.
 from __future__ import annotations
 
 import json
+import os
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime
@@ -53,6 +54,7 @@ class DeltaLakeTable:
         )
     )
     null_partitions: tuple[str, ...] = ("", NO_VALUE)
+    written_files: Sequence[str] = ()
     grows_in_maps = False  # the library could not read the older files any more
 
     def __init__(self, path: str, settings: Mapping[str, str], partition_by: Sequence[str]) -> None:
@@ -224,6 +226,8 @@ class DeltaLakeTable:
                 mode: Any = "overwrite" if change.truncates else "append"
                 write_deltalake(self.table, rows, mode=mode, **options)
         self.committed = self.identity(), self.table.version()
+        if os.path.exists(f"{self.name.removeprefix('file://')}/_DELTA_LOG"):
+            self.written_files = self.table.file_uris()
 
     def _merge(self, rows: Any, keys: Any, options: dict[str, Any]) -> None:
         gone = keys.filter(compute.invert(has_keys(keys, rows.select(keys.column_names).cast(keys.schema))))

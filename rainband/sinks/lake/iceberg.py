@@ -115,6 +115,7 @@ class IcebergTable:
         *map(arrow.type_for_alias, ("bool", "int32", "int64", "float", "double", "string", "binary", "date32")),
         arrow.uuid(),
     )
+    written_files: Sequence[str] = ()
     null_partitions: tuple[str, ...] = ()
     grows_in_maps = True
 
@@ -322,6 +323,7 @@ class IcebergTable:
         before, replaced = basis(), self._replaced(change, seen)
         merged = self._files_to_merge(replaced) if change.keys is not None else []
         files = self._write(change, replaced + merged)
+        self.written_files = [file.file_path for file in files]
         while True:
             with suppress(CommitFailedException):
                 self._offer(files, [task.file for task in replaced + merged], last)

@@ -40,6 +40,8 @@ class LakeTable(Protocol):
     name: str
     types: tuple[Any, ...]
     """The types of Arrow that it can store, beside decimals, lists, structs and maps."""
+    written_files: Sequence[str]
+    """Paths that include the files of the last commit, at least on a disk that ignores case."""
     null_partitions: tuple[str, ...]
     """The texts that readers would take for null if they were the value of a partition."""
     grows_in_maps: bool

@@ -10,7 +10,7 @@ import pyarrow as arrow
 
 from rainband import Batch, FailTuple, RainbandError, Tuple
 from rainband.formats.plain import Columns
-from rainband.sinks.folders import Folder
+from rainband.sinks.folders import Folder, find_merged_folder
 from rainband.sinks.lake.rows import change_of, columns_to_stage, staged_rows, with_current_names
 from rainband.sinks.lake.shaping import Rules, Shaper
 from rainband.sinks.lake.staged import Head, batches_in, file_of, read_staged, stage
@@ -164,6 +164,11 @@ class LakeWriter:
                 self.on_loss()
             change = change_of(parts, self.table.schema(), heads[0].key, heads[0].truncates, self.table.scan)
             self.table.commit(change, last)
+            if any(find_merged_folder(path.rpartition("/")[0]) for path in self.table.written_files):
+                self.notify(
+                    f"partitions of '{self.table.name}' share a folder, because its disk ignores case. A full VACUUM "
+                    "or a removal of orphan files would delete their rows. Normalize the field, or use another disk"
+                )
 
     def _is_marked(self, batch: Batch) -> bool:
         return batch.number <= self.table.mark(batch.writer)

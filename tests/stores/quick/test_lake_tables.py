@@ -349,3 +349,16 @@ def test_a_stream_that_ends_is_committed_at_its_end(lake):
     with LocalCluster() as cluster:
         end = cluster.submit(builder.create_topology(), config=QUICK).wait_drained(60)
         assert (lake.rows(), end.dead_letters) == ([(1,), (2,)], 1)
+
+
+def test_partitions_that_share_a_folder_keep_their_rows_and_are_reported(lake):
+    task = Task(lake.sink(partition_by=["zone"]))
+    task.commit("id zone", [[1, "US"]])
+    assert not task.reports
+    (shared,) = lake.folder.rglob("zone=US")
+    for name, target in ("zone=us", shared), ("ZONE=US", shared), ("_DELTA_LOG", "_delta_log"):
+        if not shared.with_name(name).exists():  # links imitate a disk that ignores case
+            shared.with_name(name).symlink_to(target)
+    task.commit("id zone", [[2, "US"], [3, "us"]])
+    assert lake.rows("id", "zone") == [(1, "US"), (2, "US"), (3, "us")]
+    assert "share a folder" in str(task.reports)
