@@ -16,7 +16,7 @@ def warnings_of_attributes(steps: Sequence[Step]) -> list[str]:
         names = CALL_OPTIONS
         if isinstance(step, Head):
             functions += [*step.bolt.functions(), getattr(step.bolt, "table", None)]
-        if step.function is not None:
+        if step.function is not None or step.method.endswith("_with_state"):
             names += (*BOLT_OPTIONS, "rate", "parallelism")
         defaults = {name: getattr(Step, name) for name in names if getattr(step, name) is getattr(Step, name)}
         for function in functions:
