@@ -3,15 +3,16 @@
 import asyncio
 import operator
 from dataclasses import dataclass
-from types import SimpleNamespace
 
 import pytest
+from msgspec import structs
 
+from kit.bench import Bench
 from rainband import InvalidTopology, Last, LocalCluster, RetryLater, Sessions, Sink, Sliding, Tumbling
 from rainband.aggregates import Count
+from rainband.records.placement import TopologyStatus
 from rainband.sources import PushSource
 from rainband.streams import Latest, StreamBuilder, WindowUpdate, run_stream
-from rainband.worker.tasks.local_task import LocalBolt
 
 SLOW = pytest.mark.slow
 SEEN = []
@@ -253,11 +254,18 @@ def test_early_results_follow_the_options_and_rate_limits_of_their_step(cluster,
     assert len(SEEN) == calls
 
 
-@pytest.mark.parametrize(("status", "calls"), [("REPLACING", 0), ("REBALANCING", 0), ("INACTIVE", 1), ("KILLED", 1)])
+@pytest.mark.parametrize(
+    ("status", "calls"), [("SAVING", 0), ("REPLACING", 0), ("REBALANCING", 0), ("INACTIVE", 1), ("KILLED", 1)]
+)
 def test_a_deploy_gets_no_early_results_to_wait_for(status, calls):
+    bench = Bench(labelled([]), 1)
+    bench.round()
+    (worker,) = bench.alive.values()
+    (window,) = worker.ticks
     ticks = []
-    bolt = SimpleNamespace(tick_s=1, tick_due=0, opened=True, has_early_results=True, tick=lambda: ticks.append(1))
-    LocalBolt.tick_if_due(bolt, 1.0, status)
+    window.tick = lambda: ticks.append(status)
+    worker.assignment = structs.replace(worker.assignment, status=TopologyStatus(status))
+    worker.run_timers(window.tick_due)
     assert len(ticks) == calls
 
 
