@@ -62,7 +62,7 @@ def main(argv: Sequence[str]) -> int:
                 sizes["acking"] = given.acking
             if given.name in ("stores", "lone-row", "failover", "ordinary", "kafka-backlog"):
                 sizes["only"] = given.only
-            if given.name in ("steady", "steady-setups"):
+            if given.name in ("steady", "steady-setups", "peers"):
                 sizes |= {"only": given.only, "seconds": given.seconds}
             found = import_module(COMPARISONS[given.name]).compare(given.rounds, **sizes) | {"versions": versions()}
         elif given.uncompiled:
@@ -99,7 +99,7 @@ def flags() -> argparse.ArgumentParser:
     parser.add_argument("--uncompiled", action="store_true", help="measure the plain Python files")
     parser.add_argument("--json", action="store_true", help="one line; else indented")
     parser.add_argument("--only", default="", metavar="NAMES", help="all, and some comparisons: a subset")
-    parser.add_argument("--rounds", type=int, default=3, help="all, and comparisons: how often each runs")
+    parser.add_argument("--rounds", type=int, default=5, help="all, and comparisons: how often each runs")
     parser.add_argument("--keys", type=int, help="large-state, moving-state: how many keys")
     parser.add_argument("--budget-mb", type=int, help="the same: topology.state.memory.mb")
     parser.add_argument("--rows", type=int, help="kafka-backlog: how many rows")

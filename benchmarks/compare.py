@@ -3,57 +3,80 @@
 from __future__ import annotations
 
 import sys
-from collections import defaultdict
-from collections.abc import Iterator
+import time
+from collections.abc import Callable
+from contextlib import ExitStack
+from functools import partial
 from statistics import median
 
 from benchmarks.catalogue import measure
-from benchmarks.peers import bytewax_peer, floor
-from benchmarks.peers.storm import StormCluster
+from benchmarks.peers import bytewax_peer, floor, storm
+from benchmarks.peers.rows import row
+from benchmarks.peers.storm_daemons import SUSPENDED_S_MAX, VERSION
 from benchmarks.results import Result
 
-SECONDS = 4.0
+SECONDS = 20.0
+WARM_UP_S = 2.0  # before each round
+JVM_WARM_UP_S = 20.0  # for each of Storm's workers, since they share the cores
+# `Count` has state, so "combined" always acks.
+BENCHES = {"each": "word-count", "combined": "word-count-combined"}
 # `python -m benchmarks.peers.storm --search` finds the best limits for a machine.
 STORM_PENDING = {"word-count": 4000, "word-count-combined": 16_000}
-
-Entries = Iterator[tuple[str, str, Result]]
-
-
-def benches(acking: bool) -> dict[str, str]:
-    """The benchmark of each job. `Count` has state, so it always acks."""
-    return {"each": "word-count", "combined": "word-count-combined"} if acking else {"each": "word-count"}
+STORM_PROFILES = {1: "best", 2: "best"}  # by the number of workers
 
 
-def in_rainband(acking: bool) -> Entries:
-    for job, bench in benches(acking).items():
+def compare(rounds: int, acking: bool = True, only: str = "", seconds: float | None = None) -> Result:
+    """For each engine the medians, and the rate of each round. `only` is one of BENCHES, by default "each"."""
+    job = only or "each"
+    if job not in BENCHES:
+        raise SystemExit(f"error: there is no job {job}. Choose from {', '.join(BENCHES)}")
+    bench = BENCHES[job]
+    seconds = seconds or SECONDS
+    engines: dict[str, Callable[..., Result]] = {}
+    with storm.StormCluster() as cluster, ExitStack() as stack:
+        topologies = []
         for workers in (1, 2):
-            found = measure(bench, workers=workers, acking=acking, seconds=SECONDS, warm_up_s=2.0)
-            yield job, f"rainband_{workers}", found
+            settings = choose_storm_settings(bench, workers, acking)
+            starting = cluster.start(bench, settings, acking=acking, warm_up_s=workers * JVM_WARM_UP_S)
+            topology = stack.enter_context(starting)
+            topology.suspend()
+            topologies.append(topology)
+            ours = partial(measure, bench, workers=workers, acking=acking, warm_up_s=WARM_UP_S)
+            engines[f"rainband_{workers}"] = ours
+            engines[f"storm_{workers}"] = partial(measure_storm, topology, bench, workers)
+        if not acking:
+            engines["bytewax"] = partial(bytewax_peer.run, bench, count="batch")
+            engines["loop"] = lambda seconds: floor.run(bench, seconds=seconds / 10)
+        runs = take_turns(engines, rounds, seconds)
+        for topology in topologies:
+            topology.resume()
+            topology.check_totals()
+    return {job: {engine: score(results) for engine, results in runs.items()}, "seconds": seconds}
 
 
-def in_storm(acking: bool) -> Entries:
-    with StormCluster() as storm:
-        for job, bench in benches(acking).items():
-            pending = STORM_PENDING[bench] if acking else None
-            found = storm.measure(bench, workers=1, acking=acking, profile="best", pending=pending, seconds=SECONDS)
-            yield job, "storm", found
+def choose_storm_settings(bench: str, workers: int, acking: bool) -> dict[str, object]:
+    profile = STORM_PROFILES[workers]
+    settings = storm.settings_of(bench, workers=workers, acking=acking, profile=profile, pending=STORM_PENDING[bench])
+    return settings | {"topology.message.timeout.secs": SUSPENDED_S_MAX}
 
 
-def in_others(acking: bool) -> Entries:
-    if not acking:
-        yield "each", "bytewax", bytewax_peer.run("word-count", seconds=SECONDS, count="batch")
-        yield "each", "loop", floor.run("word-count", seconds=SECONDS / 2)
+def measure_storm(topology: storm.WarmTopology, bench: str, workers: int, seconds: float) -> Result:
+    """One round of a suspended topology. Its JVMs serve all rounds, so they keep the code that they have compiled."""
+    topology.resume()
+    time.sleep(WARM_UP_S)
+    window = topology.measure(seconds)
+    topology.suspend()
+    return row(bench, "storm", VERSION, workers, window, {})
 
 
-def compare(rounds: int, acking: bool = True) -> Result:
-    """For each job and engine the medians, and the rate of each round."""
-    runs: dict[str, dict[str, list[Result]]] = {job: defaultdict(list) for job in benches(acking)}
+def take_turns(engines: dict[str, Callable[..., Result]], rounds: int, seconds: float) -> dict[str, list[Result]]:
+    runs: dict[str, list[Result]] = {engine: [] for engine in engines}
     for number in range(rounds):
-        for entries in (in_rainband, in_others, in_storm)[:: -1 if number % 2 else 1]:
-            for job, engine, found in entries(acking):
-                runs[job][engine].append(found)
-                print(f"round {number + 1}: {job}, {engine}: {rate_of(found):,} per s", file=sys.stderr)
-    return {job: {engine: score(found) for engine, found in engines.items()} for job, engines in runs.items()}
+        for engine in list(engines)[:: -1 if number % 2 else 1]:
+            result = engines[engine](seconds=seconds)
+            runs[engine].append(result)
+            print(f"round {number + 1}: {engine}: {rate_of(result):,} per s", file=sys.stderr)
+    return runs
 
 
 def rate_of(found: Result) -> int:

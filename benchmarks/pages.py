@@ -1,6 +1,7 @@
 """docs/reference/benchmarks.md and the figures in the README, made from page.md, speed.md and the stored results.
 
 In page.md, `{scaling.frames_per_s}` stands for that figure of that benchmark, and `{a.b / c.d}` for the ratio of two.
+With `~` in front, the range of the rounds follows the median. Such a ratio is taken round by round.
 The lines between `<!-- if a -->` and `<!-- end -->` appear only once that benchmark has been measured.
 `{runs}` stands for the table of when and how they were measured.
 """
@@ -28,6 +29,8 @@ def page(template: str, results: Mapping[str, Any]) -> str:
     def figure(found: re.Match[str]) -> str:
         if found[1] == "runs":
             return table_of_runs(results["runs"])
+        if found[1].startswith("~"):
+            return format_spread(results, found[1][1:])
         value, *divisors = (look_up(results, path.split(".")) for path in found[1].split(" / "))
         return value if isinstance(value, str) else number(value / divisors[0] if divisors else value)
 
@@ -64,6 +67,26 @@ def look_up(found: Any, path: list[str]) -> Any:
     if not path:
         return found
     return look_up(found[int(path[0]) if isinstance(found, list) else path[0]], path[1:])
+
+
+def list_rounds(results: Any, path: list[str]) -> list[float]:
+    """A figure's value in each round. Raises KeyError if only its median was stored."""
+    if isinstance(results, list):
+        return [look_up(result, path) for result in results]
+    if not path:
+        raise KeyError("the rounds of a figure")
+    return list_rounds(results[path[0]], path[1:])
+
+
+def format_spread(results: Mapping[str, Any], expression: str) -> str:
+    """The median and the range of a figure or a ratio, such as "1.2 (0.9–1.4) M"."""
+    values, *divisors = (list_rounds(results, path.split(".")) for path in expression.split(" / "))
+    if divisors:
+        values = [value / divisor for value, divisor in zip(values, divisors[0], strict=True)]
+    scale, unit = (1e6, " M") if median(values) >= 100_000 else (1, "")
+    figures = [pick(values) / scale for pick in (median, min, max)]
+    middle, low, high = (f"{figure:,.0f}" if figure >= 100 else number(figure) for figure in figures)
+    return f"{middle} ({low}–{high}){unit}"
 
 
 def number(value: float) -> str:

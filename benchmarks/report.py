@@ -34,6 +34,7 @@ RUN = {
     "ordinary": "ordinary",
     "hot-key": "hot-key",
     "peers": "peers",
+    "combined": "peers --only combined",
     "unacked": "peers --no-acking",
     "scaling": "scaling",
     "hop": "hop",

@@ -2,6 +2,7 @@
 
 import json
 import os
+import random
 import time
 from collections import Counter, deque
 from collections.abc import Callable
@@ -21,15 +22,19 @@ WARM_UP_S = 0.5
 
 
 class Meter:
-    """Writes the CPU time and the rows of this process to a file, for the given seconds after a warm-up."""
+    """Writes the CPU time and the rows of this process to a file, for the given seconds after a warm-up.
 
-    def __init__(self, folder: str, seconds: float) -> None:
+    The warm-up begins after `first_row`, when each key has its state.
+    """
+
+    def __init__(self, folder: str, seconds: float, first_row: int = 0) -> None:
+        self.first_row = first_row
         self.folder, self.waits_s = Path(folder), [WARM_UP_S, seconds]
         self.due = 0.0
         self.readings: list[tuple[float, int]] = []
 
     def note(self, rows: int) -> None:
-        if time.monotonic() < self.due:
+        if rows < self.first_row or time.monotonic() < self.due:
             return
         self.readings.append((time.process_time(), rows))
         if self.waits_s:
@@ -105,7 +110,24 @@ SHUFFLES: dict[str, tuple[int, Callable[[int], Any], Callable[[int], Any]]] = {
 }
 
 
+# State under more keys, as STATE/KEYS. A skewed job draws its keys from a Zipf distribution.
+MANY_KEYS = [f"{state}/{keys}" for state in ("int", "dataclass") for keys in (1000, 10_000, 100_000, "100000/skewed")]
+
+
+def count_keys(job: str) -> int:
+    return int(job.split("/")[1]) if job in MANY_KEYS else KEYS
+
+
+def draw_keys(job: str) -> list[str]:
+    """Each key once, and then a hundred times as many random ones."""
+    keys = [user(n) for n in range(count_keys(job))]
+    weights = [1 / rank for rank in range(1, len(keys) + 1)] if job.endswith("skewed") else None
+    return keys + 20 * random.Random(1).choices(keys, weights, k=5 * len(keys))
+
+
 def keys_and_values(job: str) -> tuple[list[Any], list[Any]]:
     """The rows of a job go round both lists."""
+    if job in MANY_KEYS:
+        return draw_keys(job), list(range(VALUES))
     count, key, value = SHUFFLES.get(job, (KEYS, user, int))
     return [key(n) for n in range(count)], [value(n) for n in range(VALUES)]

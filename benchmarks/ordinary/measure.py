@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import statistics
 import sys
 import time
 from collections import defaultdict
@@ -16,7 +15,7 @@ from servers.kafka import KafkaBroker
 
 from benchmarks.harness import Cluster
 from benchmarks.kafka_job.measure import BYTEWAX, QUIX
-from benchmarks.ordinary.jobs import KEYS, ROWS_PER_S, SHUFFLES, STATES, VALUES, user
+from benchmarks.ordinary.jobs import KEYS, MANY_KEYS, ROWS_PER_S, SHUFFLES, STATES, VALUES, user
 from benchmarks.peers.processes import Group
 from benchmarks.peers.venvs import python_with
 from benchmarks.results import WrongCount
@@ -26,8 +25,8 @@ HERE = Path(__file__).resolve().parent
 COMMON = ["int", *STATES, "tumbling", "sliding", "sliding-rows", "last-rows", "last-mean"]
 IN_PLACE = [f"{state}-in-place" for state in ("list", "set", "counter", "large-set")]
 JOBS = {
-    "rainband": [*[job for job in COMMON if job != "large-set"], *IN_PLACE, "sliding-execute", *SHUFFLES],
-    "bytewax": [*COMMON, *SHUFFLES],
+    "rainband": [*[job for job in COMMON if job != "large-set"], *IN_PLACE, "sliding-execute", *SHUFFLES, *MANY_KEYS],
+    "bytewax": [*COMMON, *SHUFFLES, *MANY_KEYS],
     "quix": COMMON,  # it shuffles through Kafka, whose work would not be counted
 }
 # Whole checkpoint intervals. rainband gets two, because its source runs ahead of the step by a varying number of rows.
@@ -86,11 +85,11 @@ def fill(broker: KafkaBroker) -> None:
 
 
 def compare(rounds: int, only: str = "") -> dict[str, object]:
-    """Medians by job and engine. `only` names some jobs or engines."""
+    """The cost in each round, by job and engine. `only` names some jobs or engines."""
     runs = [(job, engine) for engine, jobs in JOBS.items() for job in jobs]
     runs = sorted(run for run in runs if not only or set(run) & set(only.split(",")))
     pythons = {"bytewax": python_with("bytewax", BYTEWAX, "pydantic"), "quix": python_with("quixstreams", QUIX)}
-    costs: dict[tuple[str, str], list[float]] = defaultdict(list)
+    costs: dict[str, dict[str, list[float]]] = defaultdict(dict)
     with Cluster(slots=4, settings={"supervisor.worker.shutdown.sleep.secs": 1}) as cluster:
         broker = KafkaBroker(cluster.fresh_directory())
         broker.start()
@@ -103,10 +102,7 @@ def compare(rounds: int, only: str = "") -> dict[str, object]:
                 else:
                     cost = on_peer(engine, pythons[engine], job, folder, broker.servers)
                 print(f"{job} on {engine}: {cost:.1f} µs", file=sys.stderr)
-                costs[job, engine].append(cost)
+                costs[job].setdefault(engine, []).append(round(cost, 1))
         finally:
             broker.kill()
-    medians: dict[str, dict[str, float]] = defaultdict(dict)
-    for (job, engine), found in costs.items():
-        medians[job][engine] = round(statistics.median(found), 1)
-    return dict(medians)
+    return dict(costs)

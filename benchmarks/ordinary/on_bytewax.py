@@ -1,7 +1,9 @@
 """One job on bytewax, with recovery and a snapshot each second. Arguments: JOB FOLDER SECONDS PROCESS [ADDRESS ...]"""
 
+import gc
 import operator
 import sys
+import time
 from collections import deque
 from datetime import timedelta
 from pathlib import Path
@@ -13,7 +15,7 @@ from bytewax.dataflow import Dataflow
 from bytewax.inputs import DynamicSource, StatelessSourcePartition
 from bytewax.recovery import RecoveryConfig, init_db_dir
 from bytewax.testing import TestingSink, cluster_main, run_main
-from jobs import ROWS_PER_S, START, STATES, VALUES, Meter, keys_and_values
+from jobs import MANY_KEYS, ROWS_PER_S, START, STATES, VALUES, Meter, count_keys, keys_and_values
 
 job, folder, seconds, process, *addresses = sys.argv[1:]
 BATCH = 100 if job == "sliding" else 1000  # a slow job must reach the meter in time
@@ -22,11 +24,19 @@ BATCH = 100 if job == "sliding" else 1000  # a slow job must reach the meter in 
 class Rows(DynamicSource, StatelessSourcePartition):
     def build(self, *_: object) -> "Rows":
         self.keys, self.values = keys_and_values(job)
-        self.meter, self.index = Meter(folder, float(seconds)), 0
+        self.meter, self.index = Meter(folder, float(seconds), count_keys(job)), 0
+        self.read_at = time.monotonic()
         return self
 
+    def is_epoch_new(self) -> bool:
+        """Whether a long snapshot has just ended, or a whole epoch has passed without one."""
+        previous = self.read_at
+        self.read_at = time.monotonic()
+        return self.read_at - previous > 0.1 or self.read_at > self.meter.due + 1
+
     def next_batch(self) -> list[Any]:
-        self.meter.note(self.index)
+        if job not in MANY_KEYS or self.is_epoch_new():  # so that whole epochs are measured
+            self.meter.note(self.index)
         keys, values, numbers = self.keys, self.values, range(self.index, self.index + BATCH)
         self.index += BATCH
         return [(str(keys[n % len(keys)]), (values[n % VALUES], n / ROWS_PER_S)) for n in numbers]  # keys must be text
@@ -56,10 +66,12 @@ def windows(length_s: int, every_s: int) -> Any:
     return clock, win.SlidingWindower(timedelta(seconds=length_s), timedelta(seconds=every_s), START)
 
 
+gc.set_threshold(50_000, 20, 100)  # as in a rainband worker
 flow = Dataflow("ordinary")
 rows = op.input("rows", flow, Rows())
-if job in STATES:
-    make, change = STATES[job]
+state_name = job.partition("/")[0]
+if state_name in STATES:
+    make, change = STATES[state_name]
     results = op.stateful_map("step", rows, keep)
 elif job in ("tumbling", "sliding"):
     kind = windows(60, 60) if job == "tumbling" else windows(3600, 10)

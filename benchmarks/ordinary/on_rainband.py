@@ -3,7 +3,7 @@
 import operator
 from typing import Any
 
-from jobs import ROWS_PER_S, SHUFFLES, STATES, VALUES, Meter, keys_and_values
+from jobs import ROWS_PER_S, SHUFFLES, STATES, VALUES, Meter, count_keys, keys_and_values
 
 from rainband import (
     InPlaceState,
@@ -113,13 +113,14 @@ STREAMS = {
 def bolt_of(job: str) -> StatefulBolt:
     if job.endswith("-in-place"):
         return KeepInPlace(job.removesuffix("-in-place"))
-    return Keep(job) if job in STATES else WINDOWS.get(job, Count())
+    state = job.partition("/")[0]
+    return Keep(state) if state in STATES else WINDOWS.get(job, Count())
 
 
 def topology(job: str, folder: str, seconds: float) -> Topology:
     workers = 2 if job in SHUFFLES else 1
-    builder = StreamBuilder(job, {"topology.workers": workers})
-    builder.set_spout("rows", Rows(job, Meter(folder, seconds)), parallelism=workers)
+    builder = StreamBuilder("ordinary", {"topology.workers": workers})
+    builder.set_spout("rows", Rows(job, Meter(folder, seconds, count_keys(job))), parallelism=workers)
     if job in STREAMS:
         STREAMS[job](builder.stream("rows").key_by("key")).filter(lambda result: False).print()
     else:

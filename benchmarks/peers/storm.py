@@ -9,9 +9,13 @@ lets it drain, checks its totals and kills it. `run` does that once on a cluster
 from __future__ import annotations
 
 import itertools
+import os
+import signal
 import sys
-from collections.abc import Mapping, Sequence
-from dataclasses import replace
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Self
 
@@ -74,6 +78,39 @@ def held_max(settings: Mapping[str, object]) -> int:
     return 0 if batch == 1 else 20 * batch
 
 
+@dataclass(frozen=True)
+class WarmTopology:
+    """A running topology whose JVMs have warmed up. They can be suspended while something else is measured."""
+
+    meter_dir: Path
+    acking: bool
+    held_max: int
+
+    def measure(self, seconds: float) -> Window:
+        return meters.measure(self.meter_dir, seconds, acking=self.acking, cpu_of=self._list_workers)
+
+    def suspend(self) -> None:
+        for pid in self._list_workers():
+            os.kill(pid, signal.SIGSTOP)
+
+    def resume(self) -> None:
+        for pid in self._list_workers():
+            os.kill(pid, signal.SIGCONT)
+
+    def check_totals(self) -> int:
+        """Stop the spout, and return how many words Storm still holds. Raises WrongCount."""
+        (self.meter_dir / "stop").touch()
+        totals = meters.wait_quiet(self.meter_dir, timeout_s=60)
+        text = corpus()
+        distinct = text.distinct if self.meter_dir.name.startswith("word-count") else None
+        return meters.check_drained(
+            totals, acking=self.acking, distinct=distinct, lines=len(text.lines), held=self.held_max
+        )
+
+    def _list_workers(self) -> list[int]:
+        return sorted(meters.read(self.meter_dir))
+
+
 class StormCluster:
     """A running cluster that measures one topology at a time."""
 
@@ -106,6 +143,17 @@ class StormCluster:
         """One round. `conf` wins over the chosen settings; raises WrongCount if the totals do not add up."""
         settings = settings_of(bench, workers=workers, acking=acking, profile=profile, pending=pending)
         settings.update(conf or {})
+        with self.start(bench, settings, acking=acking, warm_up_s=warm_up_s) as topology:
+            window = topology.measure(seconds)
+            window = replace(window, extra={"held_at_end": topology.check_totals()})
+        shown = {"profile": profile, **settings}
+        return row(bench, "storm", VERSION, workers, window, shown)
+
+    @contextmanager
+    def start(
+        self, bench: str, settings: Mapping[str, object], *, acking: bool, warm_up_s: float
+    ) -> Iterator[WarmTopology]:
+        """Submit a topology and warm it up. It is killed when the block ends."""
         name = f"{bench}-{next(self._rounds)}"
         meter_dir = self.daemons.root / "meters" / name
         meter_dir.mkdir(parents=True)
@@ -113,18 +161,11 @@ class StormCluster:
         paths = {"rainband.meter.dir": str(meter_dir), "rainband.lines.dir": str(self.lines)}
         self.daemons.ask("submit", name=name, bench=bench, acking=acking, python=python, conf={**settings, **paths})
         try:
-            window = self._observe(
-                name,
-                meter_dir,
-                acking=acking,
-                seconds=seconds,
-                warm_up_s=warm_up_s,
-                held_max=held_max(settings),
-            )
+            meters.wait_started(meter_dir, self.daemons.alive, timeout_s=90)
+            time.sleep(warm_up_s)
+            yield WarmTopology(meter_dir, acking, held_max(settings))
         finally:
             self._kill(name)
-        shown = {"profile": profile, **settings}
-        return row(bench, "storm", VERSION, workers, window, shown)
 
     def search(
         self,
@@ -161,24 +202,6 @@ class StormCluster:
         if not rates:
             raise WrongCount("every max.spout.pending failed tuples")
         return max(rates, key=rates.__getitem__)
-
-    def _observe(
-        self, name: str, meter_dir: Path, *, acking: bool, seconds: float, warm_up_s: float, held_max: int
-    ) -> Window:
-        alive = self.daemons.alive
-        meters.wait_started(meter_dir, alive, timeout_s=90)
-        meters.measure(meter_dir, warm_up_s, acking=acking, cpu_of=list)
-        window = meters.measure(
-            meter_dir, seconds, acking=acking, cpu_of=lambda: sorted(meters.read(meter_dir))
-        )
-        (meter_dir / "stop").touch()
-        totals = meters.wait_quiet(meter_dir, timeout_s=60)
-        text = corpus()
-        distinct = text.distinct if name.startswith("word-count") else None
-        held = meters.check_drained(
-            totals, acking=acking, distinct=distinct, lines=len(text.lines), held=held_max
-        )
-        return replace(window, extra={"held_at_end": held})
 
     def _kill(self, name: str) -> None:
         """Kill the topology and wait until its slots are free and its JVMs gone."""

@@ -28,6 +28,7 @@ VERSION = "2.8.3"
 SOURCES = Path(__file__).parent / "storm"
 SHADED = "org.apache.storm.shade.org.apache.zookeeper.server"
 SLOTS = 4
+SUSPENDED_S_MAX = 900  # how long a worker may be suspended between its rounds
 START_S = 240  # for each daemon, on a machine that has other work
 
 LOGGING = """<configuration><appenders>
@@ -185,6 +186,7 @@ class StormDaemons:
             "tickTime": 2000,
             "clientPortAddress": "127.0.0.1",
             "maxClientCnxns": 0,
+            "maxSessionTimeout": 1000 * SUSPENDED_S_MAX,
         }
         (self.root / "zookeeper.cfg").write_text(
             "".join(f"{key}={value}\n" for key, value in zookeeper.items())
@@ -208,6 +210,10 @@ class StormDaemons:
             "nimbus.monitor.freq.secs": 2,
             "supervisor.monitor.frequency.secs": 1,
             "supervisor.worker.shutdown.sleep.secs": 1,
+            "supervisor.worker.timeout.secs": SUSPENDED_S_MAX,
+            "worker.max.timeout.secs": SUSPENDED_S_MAX,
+            "nimbus.task.timeout.secs": SUSPENDED_S_MAX,
+            "storm.zookeeper.session.timeout": 1000 * SUSPENDED_S_MAX,
             "worker.heap.memory.mb": 2048,
             "topology.worker.max.heap.size.mb": 2048,
         }

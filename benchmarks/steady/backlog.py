@@ -54,4 +54,5 @@ def compare(rounds: int, only: str = "", rows: int | None = None) -> dict[str, o
             measured[form].append(run_on_kafka(broker, form, 0.0, partial(Backlog, rows)))
             print(form, medians(measured[form][-1:]), file=sys.stderr, flush=True)
     results = {form: {"guarantee": GUARANTEES[form], **medians(measured[form])["backlog"]} for form in forms}
-    return {"build": optimisation(), "rows": rows, "rounds": rounds, "forms": results}
+    by_round = {form: [round(run["backlog"]["cpu_us_per_row"], 1) for run in measured[form]] for form in forms}
+    return {"build": optimisation(), "rows": rows, "rounds": rounds, "forms": results, "by_round": by_round}

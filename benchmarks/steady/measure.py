@@ -102,4 +102,5 @@ def compare(rounds: int, only: str = "", seconds: float | None = None) -> dict[s
     for form in [form for form in forms if form not in on_kafka] * rounds:
         note(form, postgres.run(GUARANTEES[form], seconds))
     results = {form: {"guarantee": GUARANTEES[form], "by_rate": medians(found[form])} for form in forms}
-    return {"build": optimisation(), "seconds": seconds, "rounds": rounds, "forms": results}
+    by_round = {form: [medians([figures]) for figures in found[form]] for form in forms}
+    return {"build": optimisation(), "seconds": seconds, "rounds": rounds, "forms": results, "by_round": by_round}

@@ -23,6 +23,13 @@ def test_a_figure_is_the_median_of_its_rounds(figure, text) -> None:
     assert page(f"before {{{figure}}} after", MEASURED) == f"before {text} after"
 
 
+def test_a_spread_is_the_range_of_the_rounds() -> None:
+    assert page("{~theirs.per_s}", MEASURED) == "1 (0.9–5) M"
+    assert page("{~new / old}", {"new": [2, 9, 4], "old": [1, 3, 4]}) == "2 (1–3)"
+    with pytest.raises(KeyError):
+        page("{~ours.per_s}", MEASURED)
+
+
 def test_a_figure_that_was_not_measured_is_refused() -> None:
     with pytest.raises(KeyError):
         page("{ours.latency}", MEASURED)
