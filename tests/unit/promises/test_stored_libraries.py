@@ -1,5 +1,7 @@
 """Streams, queries, state on disk, letters and sources continue from the savepoints of earlier releases."""
 
+import pickle
+
 import pytest
 
 from kit.releases import JOBS, check_letters, check_position, check_shop, sample_fixture
@@ -13,6 +15,7 @@ steps = sample_fixture("steps.zip")
 blocks = sample_fixture("blocks.zip")
 mirror = sample_fixture("mirror.zip")
 logs = sample_fixture("logs.zip")
+schedule = sample_fixture("schedule.zip")
 
 
 @pytest.mark.slow
@@ -87,3 +90,17 @@ def test_elements_that_wait_in_debounce(logs):
         running = cluster.submit(logs_job.debounced(follow=False), start_from="debounced.savepoint")
         running.wait_drained(120)
         assert sorted(sources_job.kept(running)) == [3, 4]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_pickled", [True, False])
+def test_a_schedule_and_a_window_with_early_results_continue(schedule, is_pickled):
+    import schedule_job
+    import sources_job
+
+    spout = pickle.loads((schedule / "schedule.spout").read_bytes()) if is_pickled else None
+    with LocalCluster(virtual_clock=True) as cluster:
+        running = cluster.submit(schedule_job.scheduled(spout), start_from="scheduled.savepoint")
+        running.wait_until(lambda _: sources_job.kept(running).count(150) == 2, 120)  # early, and then final
+        assert sorted(set(sources_job.kept(running))) == [10, 30, 60, 100, 150]
+        assert not running.dead_letters(late=True).letters
