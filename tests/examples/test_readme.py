@@ -12,10 +12,12 @@ from kit.pages import BLOCK, ROOT, Reader, blocks_of
 
 README = (ROOT / "README.md").read_text()
 WORDS_MAX = 900
+WORDS_WITH_CODE_MAX = 1150
 
 
 def test_the_readme_is_short():
     assert len(BLOCK.sub("", README).split()) < WORDS_MAX
+    assert len(README.split()) < WORDS_WITH_CODE_MAX
 
 
 @pytest.mark.slow
