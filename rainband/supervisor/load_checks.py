@@ -130,7 +130,7 @@ class LoadChecker:
         if request.warm_ups:
             return None
         for token, loader in self.waiting.copy().items():
-            if loader.plan.name == plan.name and self.waiting.pop(token, None):
+            if loader.plan.name == plan.name and self.waiting.pop(token, None) is not None:
                 sample = processes.take_sample(loader.process.identity, 0)
                 if loader.plan == plan and request.savepoint is not None and sample and not sample.stopped:
                     with contextlib.suppress(OSError):  # it has died

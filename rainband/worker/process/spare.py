@@ -10,7 +10,7 @@ import gc
 import os
 import sys
 import threading
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import BinaryIO
 
@@ -41,7 +41,8 @@ class Spare:
             raise Refused(f"{home} is not the home of a topology")
         importing = None
         self.log = capture_output(self._files.log)
-        self.line_origin = lambda: Origin(plan.name, component=importing)  # the worker replaces it
+        # The worker replaces this.
+        self.line_origin: Callable[[], Origin] = lambda: Origin(plan.name, component=importing)
         self.own_log = OwnLog(self.log, log_format == "json", lambda: self.line_origin())
         enter_code(home)
         import_set_up_modules(plan)
