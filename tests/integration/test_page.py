@@ -222,7 +222,10 @@ def test_an_error_that_began_with_a_deploy_links_to_the_rollback(address, browse
     cluster.submit(mistaken.topology(60), replace=True, config={"app.endpoint": "<b>new"})
     browser.open(f"{address}#/topology/mistaken/")
     browser.until_text("began with the last deploy: ValueError")
+    browser.until_text("with its state")
     browser.run("document.querySelector('.rollback').click()")
     browser.until_true("document.querySelector('dialog h2')?.innerText.startsWith('Roll back to version')")
+    browser.until_true("!!document.querySelector('[name=withState]:checked:enabled')")  # the job has a window
+    browser.run("document.querySelector('[name=withState]').click()")
     browser.until_text("State that carries over")
     browser.until_text('Setting app.endpoint changes from "<b>new" to none')

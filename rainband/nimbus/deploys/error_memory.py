@@ -40,7 +40,7 @@ def describe_deploy(earlier: KnownTopology, new: TopologyEntry) -> Deploy:
     elif old.row.rollback_to:  # the same code has run before, and may have met more errors then
         old_errors |= before_that
     start = new.row.start
-    blame = earlier.statistics.blame(old)
+    blame = earlier.statistics.blame(old, uptime_s=new.row.submitted_at - old.row.submitted_at)
     starts_over = start is None or EVERYTHING in start.dropped
     is_repaired = blame is not None and new.row.with_state and new.row.rollback_to <= blame.good_version
     return Deploy(

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from rainband.metrics.new_errors import Blame, fingerprints_of
+from rainband.metrics.new_errors import BLAME_S, Blame, fingerprints_of
 from rainband.metrics.trends import MANY_ROWS
 from rainband.nimbus.entries import TopologyEntry
 from rainband.nimbus.reporting.tallies import waiting_from
@@ -17,7 +17,9 @@ from rainband.records.tallies import Tally
 from rainband.topology.plan import Plan
 
 
-def find_blame(entry: TopologyEntry, errors: Sequence[ErrorRecord], tallies: Mapping[str, Tally]) -> Blame | None:
+def find_blame(
+    entry: TopologyEntry, errors: Sequence[ErrorRecord], tallies: Mapping[str, Tally], uptime_s: float
+) -> Blame | None:
     """Return the latest deploy whose errors have dead-lettered rows on their way to an event-time bolt."""
     deploy = entry.row.deploy
     if deploy is None:
@@ -34,15 +36,20 @@ def find_blame(entry: TopologyEntry, errors: Sequence[ErrorRecord], tallies: Map
         for error in errors
         if letters.get(error.component, 0) > 0 and (error.is_new or blamed_before & set(fingerprints_of(error)))
     ]
-    if not blamed:
+    # SQL dead-letters rows without raising. That counts as new if the component had no dead letters before.
+    silent: set[str] = set()
+    if deploy.rollback_to and uptime_s <= BLAME_S and not any(tally.letters_replayed for tally in tallies.values()):
+        silent = {name for name, count in letters.items() if count >= MANY_ROWS and not deploy.letters_before.get(name)}
+        silent -= {error.component for error in errors if error.count}
+    if not blamed and not silent:
         return earlier
-    rows = sum([letters[name] for name in {error.component for error in blamed}])
+    rows = sum([letters[name] for name in silent | {error.component for error in blamed}])
     fingerprints = {fingerprint for error in blamed for fingerprint in fingerprints_of(error)}
     good_version = deploy.rollback_to
     if earlier is not None:
         # If a fix brings another bug, the version before it is no better. A few rows may have been bad by chance.
         follows_bug = earlier.last_version == deploy.rollback_to and earlier.rows >= MANY_ROWS
-        if follows_bug or not any(error.is_new for error in blamed):
+        if follows_bug or not (silent or any(error.is_new for error in blamed)):
             good_version = earlier.good_version
             rows += earlier.rows
             fingerprints |= blamed_before

@@ -82,9 +82,9 @@ class TopologyStatistics:
         errors = self.reports.errors(component)
         return errors if row.deploy is None else row.deploy.mark(errors, row.errors_first_seen)
 
-    def blame(self, entry: TopologyEntry) -> Blame | None:
+    def blame(self, entry: TopologyEntry, uptime_s: float) -> Blame | None:
         """The deploy, if any, whose dead letters are missing from the windows."""
-        return find_blame(entry, self.errors(entry.row), self.tallies(entry))
+        return find_blame(entry, self.errors(entry.row), self.tallies(entry), uptime_s)
 
     def statistics(
         self,
@@ -148,7 +148,8 @@ class TopologyStatistics:
         )
         found = with_tallies(found, summed([entry.row.tallies, self.tallies(entry, own)]), entry.plan)
         if late_for := {name for component in found.components.values() for name in component.replays_late_for}:
-            found = msgspec.structs.replace(found, window_repair=advise_repair(entry, self.blame(entry), late_for))
+            repair = advise_repair(entry, self.blame(entry, uptime_s), late_for)
+            found = msgspec.structs.replace(found, window_repair=repair)
         still = standstill(found.components) if found.status is TopologyStatus.ACTIVE and not found.drained else ""
         has_budget = entry.plan.config.get("topology.state.memory.mb") is not None
         diagnosis = diagnose(found, has_budget, terms_of(entry.plan, find_refusal))

@@ -223,8 +223,24 @@ def test_no_rollback_is_advised_if_it_cannot_help(old, new, kept, reason):
 def test_only_new_errors_with_new_dead_letters_above_a_window_are_blamed(component, is_new, total, is_blamed):
     deploy = Deploy(0.0, rollback_to=1, letters_before={component: 5})
     entry = SimpleNamespace(plan=ads().plan, row=SimpleNamespace(version=2, deploy=deploy))
-    error = SimpleNamespace(component=component, is_new=is_new, error="KeyError", cause="")
-    assert bool(find_blame(entry, [error], {component: Tally(dead_letters=total)})) == is_blamed
+    error = SimpleNamespace(component=component, is_new=is_new, error="KeyError", cause="", count=1)
+    assert bool(find_blame(entry, [error], {component: Tally(dead_letters=total)}, 5.0)) == is_blamed
+
+
+@pytest.mark.parametrize(
+    ("before", "tally", "uptime_s", "is_blamed"),
+    [
+        (0, Tally(dead_letters=10), 5, True),
+        (0, Tally(dead_letters=9), 5, False),
+        (1, Tally(dead_letters=20), 5, False),
+        (0, Tally(dead_letters=20), 601, False),
+        (0, Tally(dead_letters=20, letters_replayed=1), 5, False),
+    ],
+)
+def test_dead_letters_without_an_error_are_blamed_if_they_begin_with_the_deploy(before, tally, uptime_s, is_blamed):
+    deploy = Deploy(0.0, rollback_to=1, letters_before={"parse": before})
+    entry = SimpleNamespace(plan=ads().plan, row=SimpleNamespace(version=2, deploy=deploy))
+    assert bool(find_blame(entry, [], {"parse": tally}, uptime_s)) == is_blamed
 
 
 @pytest.mark.parametrize("starts_over", [False, True])
