@@ -43,7 +43,8 @@ def listen_on(host: str, port: int) -> socket.socket:
         # libzmq does the same. Otherwise closing connections of an earlier worker would block the port.
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         listener.bind((host, port))
-        listener.listen(1)
+        # Peers connect before a new worker starts. One that finds the backlog full only tries again after a second.
+        listener.listen(socket.SOMAXCONN)
     except OSError:
         listener.close()
         raise

@@ -168,6 +168,13 @@ def test_held_ports_are_held() -> None:
     assert ports.process_on(port) is None
 
 
+def test_a_held_port_drops_no_connection_of_the_future_peers() -> None:
+    with ports.listen_on(LOOPBACK, 0) as held:
+        for _ in range(20):  # nobody accepts them, so each stays in the backlog
+            with socket.create_connection(held.getsockname(), timeout=5) as peer:
+                assert peer.getpeername() == held.getsockname()
+
+
 def test_a_connection_in_time_wait_does_not_block_a_port() -> None:
     (port,) = ports.choose_ports(1, LOOPBACK)
     held = ports.hold_port(LOOPBACK, port)
