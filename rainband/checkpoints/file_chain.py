@@ -26,6 +26,7 @@ PIECE_BYTES = 8 << 20
 SMALL_FILES = 16
 SMALL_BYTES = 4 << 20
 TRICKLE_BYTES = 512 << 10  # in one checkpoint
+COMPACTED_BYTES = 256 << 10  # less state is copied sooner than a dozen files are uploaded
 MIRRORED_BYTES = 128 << 10  # less state is not worth a mirror
 QUIET_SHARE = 1 / 3  # of the state. If more changes in each turn, a mirror costs more than it saves
 GROWTH = 1.2  # so many times the rows: the changes were new keys, which says nothing about later ones
@@ -149,8 +150,11 @@ class FileChain:
         own_spare = [name for name in self.spare if name.startswith(self.prefix)]
         return {*self.files, *self._mirror_files, *self.reported, *own_spare}
 
-    def begin(self, number: int, share: float = 1.0) -> bool:
-        """Begin the file of checkpoint `number`. Returns whether it must have all rows."""
+    def begin(self, number: int, share: float = 1.0, for_upload: bool = False) -> bool:
+        """Begin the file of checkpoint `number`. Returns whether it must have all rows.
+
+        With `for_upload`, results wait while each file is uploaded and synced, so small state goes into one.
+        """
         is_new_chain = self._begins_chain(number)
         self.share, self.is_ended = share, False
         self.age = 1.0 if is_new_chain else self.age + share
@@ -161,6 +165,9 @@ class FileChain:
         if is_new_chain:
             self.last_chain = sorted(self.reported)
         if self.starts_over(needs_copy) or not self.damaged.isdisjoint([*self.names, *self._mirror_files]):
+            self.names = []
+        is_small = self.bytes_whole + self.bytes_lasting < COMPACTED_BYTES
+        if for_upload and is_small and len(self.names) > 1:
             self.names = []
         self.number, self.size = number, 0
         return not self.names

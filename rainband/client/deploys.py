@@ -22,7 +22,7 @@ from msgspec.structs import replace
 from rainband.checkpoints.source_changes import read_ahead_warnings
 from rainband.client.blobs import Control, expect, is_uploaded
 from rainband.client.kept_settings import with_kept_settings, with_state_changes_of
-from rainband.client.savepoints import POLL_MAX_S, Adjustments, take_over_state
+from rainband.client.savepoints import POLL_MAX_S, Adjustments, poll_intervals, take_over_state
 from rainband.errors import (
     ClusterUnavailable,
     NotUploaded,
@@ -100,9 +100,10 @@ def _log_read_ahead(control: Control, request: Submit) -> None:
 
 def _hand_over(control: Control, request: Submit, adjustments: Adjustments, pause: Callable[[float], None]) -> Done:
     savepoint, token = request.start_from, ""
+    intervals = poll_intervals()
 
     def wait() -> None:
-        pause(POLL_MAX_S)
+        pause(next(intervals))
         if token:
             control.call(TakeSavepoint(request.name, token))  # keeps the spouts paused
 

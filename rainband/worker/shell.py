@@ -6,6 +6,7 @@ A process, a LocalCluster and the simulator all put this shell around their work
 
 from __future__ import annotations
 
+import gc
 from collections.abc import Callable
 
 from rainband.host.messages import Assign, CheckpointDone, PeerDied, PeerLoading, Stop
@@ -121,6 +122,8 @@ class WorkerShell:
                 release_tasks(self.worker)
                 del self.worker
                 collect_frozen()
+                if not survivors:  # which would keep parts of the old worker alive until the new one has started
+                    gc.freeze()  # or its start would search all libraries once more
             self.worker = self.make_worker(assignment, survivors)
         else:
             self.worker.apply_assignment(assignment, now)

@@ -50,6 +50,8 @@ class Spare:
         for importing in components:
             new_instance(home, plan.components[importing], plan.python)
         importing = None
+        for component in plan.components.values():
+            _ = component.owners  # which is cached, and takes tens of milliseconds
         gc.collect()
         gc.freeze()  # or the worker would search large libraries for garbage during the pause
 

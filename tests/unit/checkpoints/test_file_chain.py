@@ -72,10 +72,10 @@ class Writer:
         for key in keys:
             self.rows.put(self.rows.row(key), value)
 
-    def write(self, watermark=0, gives_up=lambda: False):
+    def write(self, watermark=0, gives_up=lambda: False, for_upload=False):
         """Returns whether the part is complete."""
         number = self.chain.number + 1
-        snapshot = Snapshot(number, self.chain.begin(number), 0.0, 0.0, StoredClasses().reducers)
+        snapshot = Snapshot(number, self.chain.begin(number, 1.0, for_upload), 0.0, 0.0, StoredClasses().reducers)
         snapshot.save_table(1, "table", self.rows)
         snapshot.save(1, WATERMARK, [watermark])
         self.copies += snapshot.whole
@@ -107,6 +107,18 @@ class Writer:
         *records, (_, _, (watermark,)) = read_chain(names, self.files.__getitem__)
         newest = {row[0]: row for _, _, rows in records for row in rows}
         return dict([row for row in newest.values() if len(row) > 1]), watermark
+
+
+@pytest.mark.parametrize(("keys", "files"), [(100, 1), (300, 5)])
+def test_only_small_state_is_compacted_for_an_upload(keys, files):
+    writer = Writer(0)
+    for key in range(keys):
+        writer.change([key], f"{key:1000}")
+    writer.chain.number = 32
+    writer.run(4, [7])
+    writer.write(watermark=1, for_upload=True)
+    assert len(writer.chain.files) == files
+    assert writer.restored(writer.chain.files) == (writer.state(), 1)
 
 
 def test_quiet_state_is_not_copied_again_and_takes_one_file_per_checkpoint():

@@ -1,13 +1,14 @@
 """A pause takes one extra checkpoint, once its queues are empty or its wait ends. The clock is virtual."""
 
 import asyncio
+from itertools import accumulate, islice, pairwise
 from types import SimpleNamespace
 
 import pytest
 
 from kit.parts import ReliableNumbers
 from rainband import LocalCluster, Sink, State, StatefulBolt, TopologyBuilder
-from rainband.client.savepoints import read_savepoint
+from rainband.client.savepoints import POLL_MAX_S, poll_intervals, read_savepoint
 from rainband.nimbus.checkpointing.extra_checkpoints import ExtraCheckpoints
 
 ROW_S = 0.25
@@ -84,3 +85,9 @@ def test_a_rebalance_does_not_wait_for_the_interval(cluster, change):
     began = cluster.now
     running.rebalance(**change)
     assert cluster.now - began < 2 * ROW_S + 1
+
+
+def test_the_polls_of_a_client_add_little_to_a_pause():
+    intervals = list(islice(poll_intervals(), 100))
+    assert all(later <= 1.1 * earlier + 0.01 for earlier, later in pairwise(accumulate(intervals)))
+    assert intervals[-1] == POLL_MAX_S

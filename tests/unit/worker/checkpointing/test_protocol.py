@@ -1,11 +1,14 @@
 """Which barriers and confirmations count for a worker's checkpoint, and which files it keeps."""
 
 import pytest
+from msgspec.structs import replace
 
 from kit.parts import ReliableNumbers
 from rainband import LocalCluster, State, StatefulBolt, TopologyBuilder
+from rainband.checkpoints.file_chain import FileChain
 from rainband.host.messages import CheckpointDone
 from rainband.records.checkpoints import PacedCheckpoint
+from rainband.records.placement import TopologyStatus
 from rainband.worker.checkpointing.protocol import BARRIER, NUMBER
 
 NOW = 100.0
@@ -54,3 +57,17 @@ def test_an_obsolete_file_is_kept_while_it_is_being_uploaded(keeper):
         checkpoints.files.write(name, b"")
     keeper.confirm(CheckpointDone(checkpoints.number, uploading=(names[0],)), NOW)
     assert list(filter(checkpoints.files.written, names)) == names[:1]
+
+
+@pytest.mark.parametrize(
+    ("status", "is_copied", "is_whole"), [("SAVING", False, True), ("SAVING", True, False), ("ACTIVE", False, False)]
+)
+def test_a_pause_compacts_small_state_unless_nimbus_has_its_files(keeper, status, is_copied, is_whole):
+    checkpoints = keeper.checkpoints
+    keeper.place(replace(checkpoints.assignment, status=TopologyStatus(status)))
+    checkpoints.is_copied = is_copied
+    checkpoints.chain = FileChain("worker-", 0, None)
+    checkpoints.chain.names = ["first", "second"]
+    checkpoints.chain.number = checkpoints.number = 32
+    checkpoints.take_snapshot(checkpoints.number + 1, NOW)
+    assert checkpoints.snapshot.whole == is_whole
