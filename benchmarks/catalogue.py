@@ -9,6 +9,7 @@ from typing import Any
 
 from benchmarks import async_state, browsing, control, large_cluster, latency, memory, startup, state, throughput
 from benchmarks.harness import Cluster, Wish
+from benchmarks.pauses import pauses
 from benchmarks.results import Result
 
 
@@ -46,6 +47,7 @@ BENCHMARKS: dict[str, Benchmark] = {
     "trees": Benchmark(memory.trees, supervisors=0),
     "overload": Benchmark(memory.overload, workers=2, seconds=20.0),
     "start": Benchmark(startup.start),
+    "pauses": Benchmark(pauses, seconds=8.0, supervisors=0),
     "test": Benchmark(startup.in_process, supervisors=0),
     "cli": Benchmark(startup.command_line),
     "page": Benchmark(browsing.page),

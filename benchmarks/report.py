@@ -47,6 +47,7 @@ RUN = {
     "embeddings": "embeddings",
     "disk": "large-state --keys 2000000",
     "moving": "moving-state",
+    "pauses": "pauses",
     "writes": "state-writes",
     "patterns": "patterns",
     "ageing": "ageing",
@@ -67,7 +68,7 @@ def measure_all(rounds: int, only: str, seconds: float | None = None) -> int:
     results = json.loads(RESULTS.read_text()) if RESULTS.exists() else {"runs": {}}
     failed = []
     for name in names:
-        has_windows = name in ("steady", "steady-more", "setups") or RUN[name] in BENCHMARKS
+        has_windows = name in ("steady", "steady-more", "setups") or RUN[name] in BENCHMARKS.keys() - {"pauses"}
         command = f"{RUN[name]} --seconds {seconds:g}" if seconds and has_windows else RUN[name]
         run = {"command": command, **machine(), "rounds": rounds, "was_idle": is_idle()}
         began = time.monotonic()
