@@ -9,6 +9,7 @@ from rainband.topology.components import Sink, can_seek
 from rainband.topology.delivery import AT_LEAST_ONCE, delivery_of, is_at_least_once
 from rainband.topology.graph import Topology
 from rainband.topology.plan import ComponentPlan, Plan
+from rainband.topology.spout_acks import acks_when_processed
 from rainband.topology.streams import DEAD_LETTERS
 
 GUARANTEES = {
@@ -90,6 +91,8 @@ def guarantee_of(topology: Topology, spout: ComponentPlan) -> str:
     own, seeks = str(getattr(code, "delivery_guarantee", "")), can_seek(code)
     if not topology.plan.has_state:  # a source without a position has its limits there too
         return "; ".join(filter(None, [GUARANTEES[spout.guarantee], "" if seeks else own]))
+    if seeks and acks_when_processed(topology.plan, spout.id, code):
+        return "rows count exactly once until it restarts; then it repeats those from the oldest unacked row on"
     if own:
         return own
     return "each row counts exactly once" if seeks else WITH_STATE[spout.guarantee]

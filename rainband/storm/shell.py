@@ -150,6 +150,8 @@ class ShellSpout(ForeignSpout):
     must reply with `sync`.
     """
 
+    _forwards_acks = True
+
     def __init__(
         self,
         command: Sequence[str],

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from rainband.topology.components import can_seek, overrides
+from collections.abc import Iterator
+
+from rainband.topology.components import Spout, can_seek, overrides
 from rainband.topology.plan import Plan
 
 SPOUT_ACK = "topology.spout.ack"
@@ -28,3 +30,21 @@ def acks_when_processed(plan: Plan, name: str, spout: object) -> bool:
     """Whether the setting applies. A spout that can seek and has no `ack` or `fail` would only lose exactly-once."""
     needs_verdicts = overrides(spout, "ack") or overrides(spout, "fail") or not can_seek(spout)
     return needs_verdicts and name in spouts_awaiting_processing(plan)
+
+
+def ack_warnings(plan: Plan, name: str, component: object, defines_ack: bool) -> Iterator[str]:
+    """Ask the author of an `ack` to choose when it comes, and point out a choice that has no effect."""
+    setting = plan.components[name].config.get(SPOUT_ACK)
+    if not isinstance(component, Spout):
+        if setting is not None:
+            yield f"bolt '{name}': {SPOUT_ACK} has no effect on a bolt. Pass it to set_spout()"
+    elif not plan.has_state:
+        return
+    elif ack_mode_of(plan, name) is None and (defines_ack or getattr(component, "_forwards_acks", False)):
+        yield (
+            f"spout '{name}': with state or a sink, ack() may come before the bolts have run, so set {SPOUT_ACK} to "
+            '"processed" in its config if ack() removes something that they read, such as a file. Set it to "saved" '
+            "if the row carries all its data, as from a queue, which a later ack could make deliver twice"
+        )
+    elif setting == PROCESSED and not acks_when_processed(plan, name, component):
+        yield f"spout '{name}': {SPOUT_ACK} has no effect on a spout that can seek and has no ack or fail. Remove it"

@@ -86,6 +86,7 @@ class StreamparseSpout(ForeignSpout):
         kind = self.named.kind
         self.unheard = [name for name in ("ack", "fail") if getattr(kind, name) is getattr(components.Spout, name)]
         self.__ignores_fail__ = "fail" in self.unheard
+        self._forwards_acks = kind.ack not in (components.Spout.ack, components.ReliableSpout.ack)
 
     def open(self, context: TopologyContext) -> None:
         super().open(context)
