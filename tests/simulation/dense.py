@@ -32,6 +32,7 @@ from rainband.worker.worker import Worker
 from simulation.at_least_once import EarlyLoad, EarlyOracle
 from simulation.long_lists import ListLoad, ListOracle
 from simulation.options import Options
+from simulation.processed_acks import ProcessedLoad, ProcessedOracle
 from simulation.stateful import SimStateFiles, StatefulLoad, StateOracle
 from simulation.waiting import WaitingLoad, WaitingOracle
 
@@ -60,11 +61,12 @@ class DenseCluster:
     the topology is that of waiting.py, and all workers restart some time after one has halted. With `paced`, they
     are granted the fastest pace whatever they offer, and now and then none. With `early`, the sink delivers at
     least once. With `lists`, the topology is that of long_lists.py. With `awaits`, the bolt with state is async.
+    With `acks_processed`, the topology is that of processed_acks.py.
     """
 
     def __init__(
         self, seed: int, directory: Path | None = None, waits: bool = False, paced: bool = False, early: bool = False,
-        lists: bool = False, awaits: bool = False,
+        lists: bool = False, awaits: bool = False, acks_processed: bool = False,
     ) -> None:  # fmt: skip
         self.directory = directory
         self.paced = paced
@@ -73,7 +75,7 @@ class DenseCluster:
         options = Options(
             seed, roots=ROWS, rate=rng.choice((0.7, 2.0, 7.0)), workers=len(self.slots), stateful=True,
             credit=rng.choice((1, 2, 8, 4096)), pending=rng.choice((1, 4, 1000)), wait_ms=5.0, paced=paced,
-            awaits=awaits,
+            awaits=awaits, acks_processed=acks_processed,
         )  # fmt: skip
         self.rough = seed % 2 == 0
         self.kills = rng.choice((0.0, 0.002, 0.01))
@@ -83,10 +85,12 @@ class DenseCluster:
         self.clock = VirtualClock(1000.0)
         self.hub = MemoryHub(self.fate, self.clock.now())
         load = WaitingLoad if waits else EarlyLoad if early else ListLoad if lists else StatefulLoad
-        self.load = load("t0", options, 0)
+        self.load = (ProcessedLoad if acks_processed else load)("t0", options, 0)
         config = {"topology.fail.on.dead.letter": waits, "topology.state.memory.mb": 1 if directory else None}
         self.plan = self.load.topology.with_config({name: value for name, value in config.items() if value}).plan
         oracle = WaitingOracle if waits else EarlyOracle if early else ListOracle if lists else StateOracle
+        if acks_processed:
+            oracle = ProcessedOracle
         self.oracle = oracle(self.load, options, lambda text: None, self.violations, self.clock.now)
         self.known = TopologyCheckpoints()
         self.assignment = Assignment("t0-1", 1, TopologyStatus.ACTIVE, self.place(1), {"h": "10.0.0.1"})

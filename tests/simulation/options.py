@@ -39,6 +39,7 @@ class Options:
     `at_least_once`: their sinks do not wait for checkpoints. `awaits`: their bolts with state are async.
     `sleeps`: workers without tuples stop their routine timers, as they do in real time.
     `spares`: deploys and rebalances with state wait for spare workers.
+    `acks_processed`: their spouts get `ack` only after processing.
     """
 
     seed: int
@@ -77,6 +78,7 @@ class Options:
     paced: bool = False
     at_least_once: bool = False
     awaits: bool = False
+    acks_processed: bool = False
     sleeps: bool = False
     spares: bool = False
     times: int = 1

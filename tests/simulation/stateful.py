@@ -61,6 +61,7 @@ class Seen:
 
 class Source(ReliableSpout):
     outputs = FIELDS
+    rows_per_call = 2
     oracle: StateOracle
 
     def __init__(self, first: int, total: int, every_s: float) -> None:
@@ -81,7 +82,7 @@ class Source(ReliableSpout):
             self.finish()
         elif now >= self.next_at:
             self.next_at = max(self.next_at + self.pace_s, now - 5 * self.pace_s)
-            for row in self.rows[self.at : self.at + 2]:
+            for row in self.rows[self.at : self.at + self.rows_per_call]:
                 self.emit((row, 0, row % KEYS), message_id=row)
                 self.at += 1
 
@@ -160,6 +161,8 @@ def halves(part: int) -> tuple[int, int]:
 class StatefulLoad(Load):
     """A source, some bolts, a bolt with state, a sink. `steps` are the bolts between, with their names."""
 
+    source_class = Source
+
     def _build(self, number: int) -> Topology:
         options, rng = self.options, self.rng
         config: dict[str, object] = {
@@ -168,6 +171,7 @@ class StatefulLoad(Load):
             "topology.executor.receive.buffer.bytes": options.credit_bytes,
             "topology.max.spout.pending": options.pending,
             "topology.spout.wait.ms": options.wait_ms,
+            "topology.spout.ack": "processed" if options.acks_processed else "saved",
             "topology.checkpoint.interval.secs": rng.choice((0.1, 0.3, 1.0)),
         }
         if options.spares:
@@ -186,7 +190,7 @@ class StatefulLoad(Load):
         builder = TopologyBuilder(self.name, config)
         total = max(1, options.roots // options.topologies)
         first = number * 10 * SPOUT_ROWS
-        self.made["source"] = source = Source(first, total, 1.0 / options.rate)
+        self.made["source"] = source = self.source_class(first, total, 1.0 / options.rate)
         self.rows["source"] = range(first, first + total)
         builder.set_spout("source", source, rng.choice((1, 1, 2, 3)))
         before = "source"

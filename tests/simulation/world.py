@@ -42,6 +42,7 @@ from simulation.laws import Laws
 from simulation.nimbus_process import NimbusProcess
 from simulation.options import Options
 from simulation.oracle import Oracle, Violation
+from simulation.processed_acks import ProcessedLoad, ProcessedOracle
 from simulation.processes import WorkerProcess
 from simulation.stateful import StatefulLoad, StateOracle
 from simulation.topologies import Load
@@ -470,6 +471,8 @@ class World:
 def kind_of_load(options: Options) -> type[Load]:
     if not options.stateful:
         return Load
+    if options.acks_processed:
+        return ProcessedLoad
     return EarlyLoad if options.at_least_once else StatefulLoad
 
 
@@ -492,6 +495,8 @@ class SubmittedTopologies(dict[str, SubmittedTopology]):
 
     def oracle(self, load: Load) -> Oracle:
         world = self.world
+        if isinstance(load, ProcessedLoad):
+            return ProcessedOracle(load, world.options, world.note, world.violations, world.now)
         if isinstance(load, StatefulLoad):
             kind = EarlyOracle if isinstance(load, EarlyLoad) else StateOracle
             return kind(load, world.options, world.note, world.violations, world.now)
