@@ -28,6 +28,7 @@ COMPARISONS = {
     "everyday": "benchmarks.everyday.measure",
     "ordinary": "benchmarks.ordinary.measure",
     "patterns": "benchmarks.patterns",
+    "spout-ack": "benchmarks.spout_ack",
     "embeddings": "benchmarks.embeddings",
     "enrich": "benchmarks.enrich.measure",
     "kafka-job": "benchmarks.kafka_job.measure",

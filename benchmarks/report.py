@@ -50,6 +50,7 @@ RUN = {
     "pauses": "pauses",
     "writes": "state-writes",
     "patterns": "patterns",
+    "acks": "spout-ack",
     "ageing": "ageing",
     **{store: f"stores --only {store}" for store in stores.names()},
 }
