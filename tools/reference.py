@@ -127,6 +127,7 @@ OPAQUE_TYPES = {
     "Outline": ("records", "The steps of a SQL script and their components, which the web UI draws."),
     "Request": ("records", "A message to Nimbus: one of the classes in `rainband.records.requests`."),
     "Response": ("records", "Nimbus's answer to a [Request](records.md#request)."),
+    "Review": ("records", "A list of [Outcome](records.md#outcome) with the attributes that `Client.dry_run` names."),
     "Room": ("sources", "The result of `PushSource.put`. Await it to wait until the job has nearly reached that row."),
     "Select": ("sources", "A query built with SQLAlchemy's `select`."),
     "StateDeclaration": ("rainband", "The base class of [State](rainband.md#state) and the other kinds of state."),

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -31,7 +30,7 @@ def describe_upload(project: Path | None) -> str:
 def print_left_behind(modules: Sequence[str], report: Callable[[str], None]) -> None:
     from rainband.packaging.side_effects import has_side_effects
 
-    if modules := [name for name in modules if name not in sys.modules or has_side_effects(sys.modules[name])]:
+    if modules := [name for name in modules if has_side_effects(name)]:
         report(f"workers will not import {', '.join(modules)}; list any that they need in topology.worker.imports")
 
 

@@ -92,6 +92,8 @@ class Deployer:
         except ValueError:
             raise UsageError("a state name contains an invalid character") from None
         document, problem = _last_document(done.stdout), _last_document(done.stderr) or {}
+        if document and "warnings" in document:
+            document["warnings"] = [text.replace(file, f"{order.name}.sql") for text in document["warnings"]]
         if not done.returncode or (order.dry_run and document):  # a dry run that says "refused" has answered
             return document, None
         message = problem.get("message") or f"rainband submit exited with code {done.returncode}"

@@ -10,6 +10,7 @@ import ast
 import builtins
 import inspect
 import re
+import sys
 import warnings
 from collections.abc import Iterator
 from dataclasses import is_dataclass
@@ -30,18 +31,19 @@ FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)
 LITERALS = (ast.Constant, ast.JoinedStr, ast.List, ast.Dict, ast.Set, ast.ListComp, ast.DictComp)
 
 
-def has_side_effects(code: ModuleType | FunctionType, callers: tuple[object, ...] = ()) -> bool:
+def has_side_effects(module: str) -> bool:
     """Whether an imported module, or a function that it has called, may have changed something outside itself."""
     try:
+        names = vars(sys.modules[module])
         with warnings.catch_warnings(action="ignore"):
-            is_module = isinstance(code, ModuleType)
-            tree: Any = ast.parse(Path(inspect.getfile(code)).read_bytes() if is_module else inspect.getsource(code))
-    except (OSError, SyntaxError, ValueError):
+            return _changes_something(ast.parse(Path(names["__file__"]).read_bytes()), names, callers=())
+    except Exception:  # it looks at users' objects and files, which must not fail a deploy
         return True
-    names = vars(code) if isinstance(code, ModuleType) else code.__globals__
-    nodes = list(_walk(tree.body if is_module else tree.body[0].body))
+
+
+def _changes_something(tree: Any, names: dict[str, Any], callers: tuple[object, ...]) -> bool:
     assigned: dict[str, str] = {}
-    for node in nodes:
+    for node in _walk(tree.body):
         if isinstance(node, ast.Global):
             return True
         if isinstance(node, ast.Assign | ast.AnnAssign) and node.value:
@@ -57,9 +59,10 @@ def has_side_effects(code: ModuleType | FunctionType, callers: tuple[object, ...
             function = names.get(ast.unparse(callee))
             if HARMLESS.fullmatch(_trace(callee, names, assigned)):
                 continue
-            if not isinstance(function, FunctionType) or function in callers or function.__name__ == "<lambda>":
+            if not isinstance(function, FunctionType) or function in callers:
                 return True
-            if has_side_effects(function, (*callers, function)):
+            definition = ast.parse(inspect.getsource(function)).body[0]
+            if _changes_something(definition, function.__globals__, (*callers, function)):
                 return True
     return False
 
@@ -77,17 +80,19 @@ def _walk(nodes: list[Any]) -> Iterator[Any]:
 def _trace(node: ast.AST, names: dict[str, Any], assigned: dict[str, str]) -> str:
     """Return the origin of an expression, given the module's `names` and the origins `assigned` to variables."""
     match node:
-        case ast.Attribute(value, attribute):
+        case ast.Attribute(value=value, attr=attribute):
             return f"{_trace(value, names, assigned)}.{attribute}"
-        case ast.Call(function):
+        case ast.Call(func=function):
             return f"{_trace(function, names, assigned)}()"
-        case ast.Subscript(value) | ast.BinOp(value) | ast.keyword(_, value):
+        case ast.Subscript(value=value) | ast.BinOp(left=value) | ast.keyword(value=value):
             return _trace(value, names, assigned)
-        case ast.Name(name) if type(names.get(name)).__module__.startswith("rainband.") and not callable(names[name]):
-            return "rainband()"
-        case ast.Name(name) if name in assigned:
+        case ast.Name(id=name) if type(names.get(name)).__module__.startswith("rainband.") and not callable(
+            names[name]
+        ):
+            return "component" if callable(names[name]) else "rainband()"
+        case ast.Name(id=name) if name in assigned:
             return assigned[name]
-        case ast.Name(name):
+        case ast.Name(id=name):
             named = names.get(name, vars(builtins).get(name))
             if isinstance(named, ModuleType):
                 return named.__name__

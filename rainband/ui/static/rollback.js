@@ -46,7 +46,7 @@ export class Rollback {
     return [failing.length > 0 && h("p", { key: "fails", class: "finding failing", role: "alert" },
       `This fails if ${names(failing)} has read anything since then, because the database discards changes once they are consumed. Start from the beginning instead.`),
     skipping.length > 0 && h("p", { key: "skips", class: "finding degraded", role: "alert" }, `${names(skipping)} cannot replay rows, so rows read since then will be missing from the state.`),
-    sinks.length > 0 && h("p", { key: "twice", class: "finding degraded" }, `The results since then are written twice to ${names(sinks)}.`)];
+    sinks.length > 0 && h("p", { key: "twice", class: "finding degraded" }, `These sinks have no key, so they will get duplicates: ${names(sinks)}.`)];
   }
 
   view() {

@@ -172,9 +172,9 @@ def counting(bolt, rows):
 @pytest.mark.parametrize(("bolt", "with_state"), [(Count(), False), (Plain(), True)])
 def test_a_failing_version_is_noticed_and_undone(cluster, bolt, with_state):
     before = counting(bolt, 2)
-    assert verification.watch(cluster.submit(before), 3) == ""
+    assert verification.watch(cluster.submit(before), 3)[0] == ""
     running = cluster.submit(counting(Misspelt(), 5), replace=True)
-    assert "count" in verification.watch(running, 3)
+    assert "count" in verification.watch(running, 3)[0]
     version, has_returned = verification.undo(running, before.plan, {}, has_dropped=False)
     running.wait_drained(60)
     running.replay_dead_letters()
