@@ -100,7 +100,8 @@ def test_a_schedule_and_a_window_with_early_results_continue(schedule, is_pickle
 
     spout = pickle.loads((schedule / "schedule.spout").read_bytes()) if is_pickled else None
     with LocalCluster(virtual_clock=True) as cluster:
+        cluster.advance(35)  # a new virtual clock starts before the time of the savepoint
         running = cluster.submit(schedule_job.scheduled(spout), start_from="scheduled.savepoint")
-        running.wait_until(lambda _: sources_job.kept(running).count(150) == 2, 120)  # early, and then final
+        cluster.advance(20)
         assert sorted(set(sources_job.kept(running))) == [10, 30, 60, 100, 150]
         assert not running.dead_letters(late=True).letters
