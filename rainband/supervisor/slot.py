@@ -420,10 +420,9 @@ def _died(slot: SlotState, event: WorkerExited, now: float, limits: SlotTimeouts
     forgiven = ran and (lived >= limits.healthy_s or (event.from_outside and lived >= limits.blameless_s))
     if event.is_planned:
         line = LogLine(f"worker {slot.pid} of {slot.topology} has asked for a new process; restarting now")
-        if forgiven:
-            slot = replace(slot, crashes=0, row_crashes=0, fruitless_crashes=0)
-        slot, actions = _start(replace(slot, pid=0))
-        return slot, (line, *actions)
+        ended = replace(slot, crashes=0, row_crashes=0, fruitless_crashes=0) if forgiven else slot
+        started, actions = _start(replace(ended, pid=0))
+        return started, (line, *actions)
     before = 0 if forgiven else slot.crashes
     # A start that has hung has waited long enough. The short pause lets Nimbus see that the slot has no worker.
     wait = _backoff(1 if lived >= limits.healthy_s else before, limits) if before else 0.0
