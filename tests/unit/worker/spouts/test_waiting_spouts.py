@@ -11,6 +11,7 @@ from rainband.client.review import review_deploy
 from rainband.client.savepoints import UNCHANGED
 from rainband.sources import IterableSpout
 from rainband.worker.offloop.call import CURRENT_CALL
+from rainband.worker.spouts.off_loop import GIVE_WAY_S
 
 
 class Work(Bolt):
@@ -40,6 +41,8 @@ class Polling(Spout):
         self.polls += 1
         while self.polls == 2 and not self.polls_at_acks and CURRENT_CALL.get().owner.thread_queue.empty():
             threading.Event().wait(0.001)
+        if self.polls == 2:
+            threading.Event().wait(2 * GIVE_WAY_S)
         self.emit([self.polls], message_id=self.polls)
         if self.polls == 10:
             self.finish()
