@@ -313,6 +313,7 @@ class WorkerHeartbeat(Record, frozen=True):
     fruitless_crashes: int = 0  # how many of the last `failures` came before any row was known to be completed
     hung_in: str = ""  # the component that did not load in time, if that was the last of the `failures`
     no_reuse_until: float = 0.0  # sent with `ended_generation`, for the field of the same name in the assignment
+    follows_planned_exit: bool = False  # the last process on its slot has asked for a new one, and has not crashed
     release: str = ""  # of rainband, from 0.9.0 on
 
 

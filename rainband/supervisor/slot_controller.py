@@ -166,6 +166,7 @@ class SlotController:
         self.stacks: StacksWanted | None = None
         self.blocked_by = 0  # the task whose call keeps the worker's loop from its next pass
         self.load: Load | None = None
+        self.follows_planned_exit = False
         self.beats = 0
         self.idle_beats = 0
         self.changed = False
@@ -364,6 +365,7 @@ class SlotController:
         self.blocked_by = 0
         # Look now, because the state changes below.
         is_planned = end.code == NEW_PROCESS_CODE
+        self.follows_planned_exit = is_planned
         expected = is_planned or self.slot.state is SlotPhase.STOPPING
         if not expected and (self.beat is None or self.beat.pid != pid or self.beat.state is not WorkerState.CRASHED):
             # A worker that crashes by itself sends its own report, which says more than its exit code.
@@ -582,6 +584,7 @@ class SlotController:
             blocked_by=self.blocked_by, over_memory=over.reason if over and over.topology == topology else "",
             failures=current.crashes + current.failures, row_crashes=current.row_crashes, loading=loading,
             fruitless_crashes=current.fruitless_crashes, hung_in=current.hung_in,
+            follows_planned_exit=self.follows_planned_exit,
         )  # fmt: skip
 
     def process_reports(self, now: float) -> list[SlotProcess]:

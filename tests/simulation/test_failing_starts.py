@@ -120,4 +120,8 @@ def test_all_hosts_recover_in_new_processes_once_a_prepare_has_failed_in_a_reuse
     story.strike("kill_worker")
     story.wait(8)
     assert story.entry.assignment.generation == first + 3
+    leader = story.world.leader()
+    reports = leader.service.nimbus._topologies.by_id[story.entry.topology_id].reports
+    assert len(reports.crash_loop._series) == 3  # two kills and one failed prepare, but no planned exit
+    assert "crash_loop" not in story.findings()
     story.finish()

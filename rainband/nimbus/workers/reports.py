@@ -145,7 +145,9 @@ class WorkerReports:
             elif last.beat.incarnation != beat.incarnation:
                 if self._has_checkpoints and last.beat.pid == beat.pid:
                     last.beat = without_pending(last.beat)  # its spouts continue, and will emit those rows again
-                self.crash_loop.add(now, slot, self._fold(slot))
+                lost = self._fold(slot)
+                if lost or not beat.follows_planned_exit:
+                    self.crash_loop.add(now, slot, lost)
                 self._replaced[slot] += 1
                 self._displaced[slot] = last.beat
             elif beat.tasks and beat.uptime_s < last.beat.uptime_s:
