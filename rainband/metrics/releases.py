@@ -11,7 +11,7 @@ from rainband.records.statistics import Statistics
 
 
 def find_mixed_releases(now: Statistics) -> list[Finding]:
-    """The finding leaves the verdict as it is, because most such topologies work."""
+    """Return a finding if the releases differ. It changes no verdict, because most such topologies work."""
     # The supervisor may have written the heartbeat of a worker that is not running.
     releases = Counter(worker.release for worker in now.workers if worker.state is WorkerState.RUNNING)
     if len(releases) < 2:

@@ -30,14 +30,14 @@ def for_dead_letters(component: ComponentStatistics, now: Statistics) -> str:
     if component.dead_letters < MANY_LETTERS:
         return ""
     advice = []
-    if errors := only_statuses(component.suggested_gives_up_on):  # an older worker also lists classes
+    if errors := keep_statuses(component.suggested_gives_up_on):  # an older worker also lists classes
         advice.append(f"If the rows are bad, gives_up_on={_as_tuple(errors)} on the bolt or step skips their retries.")
     if errors := component.suggested_waits_out:
         advice.append(f"If an outage caused the dead letters, set waits_out={_as_tuple(errors)} on the bolt or step.")
     return " ".join(advice)
 
 
-def only_statuses(entries: Sequence[str]) -> tuple[str, ...]:
+def keep_statuses(entries: Sequence[str]) -> tuple[str, ...]:
     """Leave out the classes. An error page can raise any, and saving retries is not worth the rows of an outage."""
     return tuple([entry for entry in entries if entry.isdecimal() or entry.startswith('"')])
 

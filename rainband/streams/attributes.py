@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from rainband.streams.steps import BOLT_OPTIONS, Head, Step
 from rainband.topology.slips import CALL_OPTIONS, warnings_of_callable
 
 
-def warnings_of_attributes(steps: Sequence[Step]) -> list[str]:
-    """One warning for each such attribute, unless the step was also given that option."""
-    warnings: list[str] = []
+def warnings_of_attributes(steps: Sequence[Step]) -> Iterator[str]:
+    """Yield a warning for each such attribute, unless the step was also given that option."""
     for step in steps:
         functions = [step.function]
         names = CALL_OPTIONS
@@ -20,5 +19,4 @@ def warnings_of_attributes(steps: Sequence[Step]) -> list[str]:
             names += (*BOLT_OPTIONS, "rate", "parallelism")
         defaults = {name: getattr(Step, name) for name in names if getattr(step, name) is getattr(Step, name)}
         for function in functions:
-            warnings += warnings_of_callable(function, defaults, f"Pass {{}}= to {step.method}()")
-    return list(dict.fromkeys(warnings))
+            yield from warnings_of_callable(function, defaults, f"Pass {{}}= to {step.method}()")

@@ -368,7 +368,7 @@ class StreamBuilder(TopologyBuilder):
         assembly = Assembly(steps, fields, subscribed, ordering, self.spout_names())
         bolts = list(assembly.bolts())
         single_tasks, warnings = check_early_results(ordering.readers, assembly.stage_of, components)
-        warnings += warnings_of_attributes(steps)
+        warnings += dict.fromkeys(warnings_of_attributes(steps))  # steps may share an object
         components = [with_split_off(one, assembly) for one in components] if assembly.split_off else components
         spouts = {one.id: one.snapshot.original for one in components if one.kind == "spout"}
         reading = {one.id: [(each.source, each.stream) for each in one.subscriptions] for one in components}

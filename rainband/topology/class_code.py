@@ -47,7 +47,7 @@ def attributes_set_by(owner: object, callback: str, after_super: bool = False) -
         is_counted = not (after_super and callback in code.co_names)
         for load, access in pairwise(dis.get_instructions(code)):
             is_counted = is_counted or load.argval == callback
-            if is_counted and "LOAD_" in load.opname and load.argrepr.split(", ")[-1] == "self":
+            if is_counted and "LOAD_" in load.opname and load.argrepr.split(", ")[-1] in code.co_varnames[:1]:
                 if access.opname == "STORE_ATTR":
                     names.add(access.argval)
                 called += [other for other in codes if other.co_name == access.argval and other not in called]

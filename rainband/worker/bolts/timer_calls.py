@@ -110,15 +110,14 @@ class TimerCalls:
             return
         tree = self.time.begin_tree()
         for key, record in due:
-            if retries.paused_until and retries.defer_if_paused((key, record), now):
+            if retries.defer_if_paused((key, record), now):
                 continue
             call.begin(key, self.time.input_watermark)
             call.enter(record)
             try:
                 self.on_interval(record)
                 call.commit()
-                if retries.waiting:
-                    retries.waiting.pop((key, record), None)
+                retries.waiting.pop((key, record), None)
             except BaseException as error:
                 self.transaction.abort()
                 self.retry_early_result(key, record, error)

@@ -240,10 +240,10 @@ class SetsLate(Ask):
     def prepare(self, context):
         self.connect()
 
-    def connect(self):
-        self.call_timeout_s = 1
-        self.client = SimpleNamespace()
-        self.client.max_retries = 3
+    def connect(bolt):
+        bolt.call_timeout_s = 1
+        bolt.client = SimpleNamespace()
+        bolt.client.max_retries = 3
 
 
 class Caller:
@@ -306,6 +306,19 @@ class Picky:
 
     def after_failure(self, error):
         pass
+
+
+class Converts:
+    @property
+    def rate(self):
+        pytest.fail("the build fetched the exchange rate")
+
+    def __call__(self, cents):
+        return cents * self.rate
+
+
+def test_the_build_runs_no_property_that_a_callable_object_reads():
+    assert not job(lambda rows: rows.map(Converts()).print()).warnings
 
 
 class PickyLate(Ask):
