@@ -48,7 +48,7 @@ class Add(StatefulBolt):
 
 def topology(database: str, rows: int, signal: int = 0):
     builder = TopologyBuilder("job")
-    builder.set_spout("numbers", Numbers(rows, signal))
+    builder.set_spout("numbers", Numbers(rows, signal), config={"topology.spout.ack": "saved"})
     builder.set_bolt("add", Add()).global_grouping("numbers")
     builder.set_bolt("out", SqlSink("totals", url=f"sqlite:///{database}")).global_grouping("add")
     return builder.create_topology()

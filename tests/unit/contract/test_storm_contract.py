@@ -15,6 +15,7 @@ from rainband.errors import InvalidTopology
 from rainband.sources import IterableSpout
 from rainband.storm.streamparse import components as streamparse
 from rainband.storm.streamparse.tasks import StreamparseSpout
+from rainband.streams import StreamBuilder
 
 ROWS = list(range(Spool.total))
 BAD = 9
@@ -33,6 +34,15 @@ some_spouts = pytest.mark.parametrize(
 
 def acks_like_storm(setting):
     return setting.kind == "stateless" or setting.ack == "processed"
+
+
+def drain(running):
+    """As `wait_drained`, whose frequent statistics would cost more than these jobs."""
+    for _ in range(30):
+        running._cluster.advance(2)
+        if (statistics := running.statistics()).drained:
+            return statistics
+    pytest.fail("it was not drained")
 
 
 @pytest.fixture
@@ -58,7 +68,7 @@ def submit(cluster, journal):
 @each_setting
 @each_style
 def test_ack_follows_processing_or_the_first_checkpoint(submit, journal, setting, style):
-    submit(*setting, style=style, rate=4).wait_drained(30)
+    drain(submit(*setting, style=style, rate=4))
     assert journal.rows("ack") == journal.rows("store") == ROWS
     assert (journal.early_acks() == []) == acks_like_storm(setting)
 
@@ -66,7 +76,7 @@ def test_ack_follows_processing_or_the_first_checkpoint(submit, journal, setting
 @each_setting
 @each_style
 def test_fail_and_retries(submit, journal, setting, style):
-    submit(*setting, style=style, work=Work(journal, bad=[BAD], max_retries=2)).wait_drained(30)
+    drain(submit(*setting, style=style, work=Work(journal, bad=[BAD], max_retries=2)))
     assert (journal.rows("ack"), journal.rows("fail")) == ((GOOD, [BAD]) if acks_like_storm(setting) else (ROWS, []))
     tries, stored = (1, ROWS) if setting.kind == "stateless" else (3, GOOD)
     assert (journal.rows("execute").count(BAD), journal.rows("store")) == (tries, stored)
@@ -75,14 +85,14 @@ def test_fail_and_retries(submit, journal, setting, style):
 @each_setting
 def test_rows_time_out_only_without_state(submit, journal, setting):
     config = {"topology.message.timeout.secs": 1}
-    submit(*setting, style="async", work=Work(journal, call_s=3), config=config).wait_drained(30)
+    drain(submit(*setting, style="async", work=Work(journal, call_s=3), config=config))
     assert journal.rows("fail" if setting.kind == "stateless" else "ack") == ROWS
 
 
 @each_setting
 @each_style
 def test_the_pending_limit_counts_unacked_rows(submit, journal, setting, style):
-    submit(*setting, style=style, config={PENDING: 3}).wait_drained(30)
+    drain(submit(*setting, style=style, config={PENDING: 3}))
     assert journal.rows("ack") == ROWS
     assert (journal.most_pending() <= 3) == acks_like_storm(setting)
 
@@ -98,7 +108,7 @@ def test_a_manual_bolt_needs_a_stateless_topology(submit, journal, style):
     for kind in ("sink", "state"):
         with pytest.raises(InvalidTopology, match="use Bolt"):
             submit(kind, "processed", style=style, work=ByHand(journal))
-    submit("stateless", None, style=style, work=ByHand(journal)).wait_drained(30)
+    drain(submit("stateless", None, style=style, work=ByHand(journal)))
     assert journal.rows("ack") == journal.rows("store") == ROWS
 
 
@@ -129,7 +139,7 @@ def test_prepare_runs_again_when_another_worker_dies(submit, cluster, journal, s
     running = submit(*setting, spout=ReliableSpool, style=style, rate=6, workers=3)
     cluster.advance(1.3)
     cluster.kill_worker("last")
-    running.wait_drained(30)
+    drain(running)
     assert len(journal.rows("prepare")) == (1 if setting.kind == "stateless" else 2)
     assert len(journal.rows("open")) == 1
     assert journal.rows("ack") == sorted(set(journal.rows("store"))) == ROWS
@@ -141,7 +151,7 @@ def test_a_plain_spout_gets_fail_for_rows_that_a_crash_has_lost(submit, cluster,
     running = submit(*setting, style=style, rate=6, workers=3)
     cluster.advance(0.5)
     cluster.kill_worker("work")
-    running.wait_drained(30)
+    drain(running)
     assert ROWS[-1] in journal.rows("fail")
     assert sorted(journal.rows("ack") + journal.rows("fail")) == ROWS
 
@@ -157,7 +167,7 @@ def test_restored_tuples_keep_their_rows(submit, cluster, journal, spout, style)
     for seconds in (0.5, 2.2, 1.6):
         cluster.advance(seconds)
         cluster.kill_worker("work")
-    statistics = running.wait_drained(60)
+    statistics = drain(running)
     assert (journal.rows("ack"), journal.rows("fail"), journal.early_acks()) == (GOOD, [BAD], [])
     assert sorted(running.state("last")["rows"]) == GOOD
     assert (statistics.pending, statistics.lost) == (0, 0)
@@ -173,7 +183,7 @@ def test_acks_wait_for_a_slow_sink_and_its_dead_letter_fails(cluster, journal, d
     if is_killed:
         cluster.advance(2.5)
         cluster.kill_worker("last")
-    running.wait_drained(60)
+    drain(running)
     assert (journal.rows("ack"), journal.rows("fail"), journal.early_acks()) == (GOOD, [BAD], [])
 
 
@@ -193,7 +203,7 @@ class Multiply(Work):
 
 
 def test_a_row_that_a_newer_one_replaces_waits_for_the_write(cluster, journal):
-    cluster.submit(chain(Spool(journal), Multiply(journal), Upsert(journal, call_s=3))).wait_drained(30)
+    drain(cluster.submit(chain(Spool(journal), Multiply(journal), Upsert(journal, call_s=3))))
     assert (journal.rows("ack"), journal.early_acks()) == (ROWS, [])
 
 
@@ -202,7 +212,7 @@ def test_a_restarted_spout_repeats_unacked_rows(submit, cluster, journal, spout,
     running = submit("state", "processed", spout=spout, style=style, rate=4)
     cluster.advance(1.5)
     cluster.kill_worker("spool")
-    running.wait_drained(30)
+    drain(running)
     assert (sorted(set(journal.rows("ack"))), journal.early_acks()) == (ROWS, [])
     assert running.state("last")["rows"].count(ROWS[-1]) == 2
 
@@ -220,7 +230,7 @@ def test_no_ack_is_early_or_lost_in_a_handover(cluster, journal, spout, change, 
         running = cluster.submit(topology, replace=True, wait_s=wait_s)
     else:
         running.rebalance(workers=2, parallelism={"work": 2} if change == "rescale" else None, wait_s=wait_s)
-    running.wait_drained(60)
+    drain(running)
     assert (sorted(set(journal.rows("ack"))), journal.early_acks()) == (ROWS, [])
     if wait_s is None:
         assert journal.rows("ack") == journal.rows("store") == ROWS
@@ -241,7 +251,7 @@ class Oversize(Work):
 @each_style
 def test_other_dead_letters_fail_their_row_too(submit, journal, bolt, style):
     config = {"topology.max.value.bytes": 2048}
-    submit("state", "processed", style=style, work=bolt(journal), workers=3, config=config).wait_drained(30)
+    drain(submit("state", "processed", style=style, work=bolt(journal), workers=3, config=config))
     assert (journal.rows("ack"), journal.rows("fail")) == (GOOD, [BAD])
 
 
@@ -259,7 +269,7 @@ class SetAsideInBatch(Bolt):
 @pytest.mark.parametrize("style", ["plain", "blocking"])
 def test_a_dead_letter_from_a_batch_fails_all_its_rows(submit, journal, style):
     config = {"topology.batch.size": 4, "topology.batch.timeout.ms": 500}
-    submit("sink", "processed", style=style, work=SetAsideInBatch(), config=config).wait_drained(30)
+    drain(submit("sink", "processed", style=style, work=SetAsideInBatch(), config=config))
     assert journal.rows("fail") == [8, 9, 10, 11]
 
 
@@ -279,6 +289,20 @@ def test_a_refused_total_fails_only_its_own_row(cluster, journal):
     cluster.submit(builder.create_topology())
     cluster.advance(6)
     assert (journal.rows("ack"), journal.rows("fail")) == (GOOD, [BAD])
+
+
+def test_a_stream_sets_it_for_one_source(cluster, journal):
+    def check(tup):
+        if tup["row"] == BAD:
+            raise ValueError("a bad row")
+        return tup["row"]
+
+    builder = StreamBuilder("stream", {"topology.state.memory.mb": 1})
+    rows = builder.source(Burst(journal), config={"topology.spout.ack": "processed"})
+    rows.map(check, max_retries=0).key_by(int).count().write(Store(journal), fields=["row", "count"])
+    cluster.submit(builder.create_topology())
+    cluster.advance(4)
+    assert (journal.rows("store"), journal.rows("ack"), journal.rows("fail")) == (GOOD, GOOD, [BAD])
 
 
 class Hourly(WindowedBolt):
