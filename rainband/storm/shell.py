@@ -150,7 +150,7 @@ class ShellSpout(ForeignSpout):
     must reply with `sync`.
     """
 
-    _forwards_acks = True
+    _forwards_acks = True  # to code of the user, who must then choose topology.spout.ack
 
     def __init__(
         self,

@@ -22,7 +22,6 @@ class EngineHooks(Protocol):
     _describe_source: Callable[[], tuple[str, bool]]  # where it starts, and whether it captures changes
     _element_of: Callable[[Tuple], Any]  # what an `event_time` function gets for a row
     _forgets_committed: bool  # its server discards what a checkpoint covers, so it cannot go back
-    _forwards_acks: bool  # to code of the user's, in a subprocess or a streamparse class
     _is_in_memory: bool  # it reads nothing external, so `run_topology` lets it run
     _is_live: bool  # it has no backlog to catch up with, as the table of a join
     _is_schedule: bool  # its times must not hold or move the watermark of another source
