@@ -60,24 +60,28 @@ export class Handover {
 }
 
 /** The warnings and the changed settings in the answer of a dry run. */
-export function review({ warnings = [], changed_settings: changed = {}, kept_settings: kept = {} }) {
+export function review({ warnings = [], changed_settings: changed = {}, kept_settings: kept = {}, labels = {}, components }) {
   const shown = (value) => h("code", null, value === null ? "none" : JSON.stringify(value).replace(/\s*--hash=\w+:\w+/g, ""));
   const setting = (name, ...rest) => h("li", null, "Setting ", h("strong", null, name), rest);
-  return [[...new Set(warnings)].map((text) => h("p", { key: text, class: "finding degraded" }, sentence(text.replace(/^warning: /, "")))),
+  return [[...new Set(warnings)].map((text) => h("p", { key: text, class: "finding degraded" }, sentence(named(text.replace(/^warning: /, ""), labels, components)))),
     h("ul", { key: "settings", class: "outcomes" }, Object.entries(changed).map(([name, change]) => setting(name, " changes from ", shown(change.old), " to ", shown(change.new))),
       Object.entries(kept).filter(([, value]) => value !== null).map(([name, value]) => setting(name, " stays ", shown(value))))];
 }
 
-function outcome({ component, result, why, fix, reason }, labels, all) {
-  const named = (text) => text.replace(/'([\w.-]+)'/g, (whole, name) => {
+/** The text with the user's steps in place of the components of SQL. */
+function named(text, labels, all) {
+  return text.replace(/'([\w.-]+)'/g, (whole, name) => {
     const owner = [name, name.slice(0, name.lastIndexOf("."))].find((one) => Object.hasOwn(labels, one));
     const step = all.find((other) => other.component === owner && other.keeps_step_state)?.step;
     return owner ? `'${step ?? labels[owner]}'` : whole;
   });
+}
+
+function outcome({ component, result, why, fix, reason }, labels, all) {
   const advice = fix && !CHOSEN_HERE.includes(reason) ? sentence(fix) : "";
   const isExplained = why && (result === "refused" || !(Object.hasOwn(labels, component) || result === "continues"));
   return h("li", { class: ["refused", "dropped"].includes(result) && "bad" }, component && [h("strong", { title: component }, labelOf(labels, component)), ` ${result}`],
-    isExplained && h("small", null, sentence(named(why)), ` ${advice}`));
+    isExplained && h("small", null, sentence(named(why, labels, all)), ` ${advice}`));
 }
 
 const FINISHED = "All input has already been read, so the results will not change unless you start from the beginning.";
