@@ -44,7 +44,7 @@ class OwnTimeCheck:
 
     def execute_batch(self, execute: Callable[[Sequence[Tuple]], Any], tups: Sequence[Tuple]) -> Any:
         """Call `execute` with a batch that runs on the worker's loop, and mixes times."""
-        self.batch_times = {tup.time for tup in tups}
+        self.batch_times = {round(tup.time, 6) for tup in tups}
         return execute(tups)
 
     def check(self, time: float) -> bool:
@@ -52,8 +52,8 @@ class OwnTimeCheck:
         call = CURRENT_CALL.get()
         if call is not None and call.tups is not self.batch:
             self.batch = call.tups
-            self.batch_times = {tup.time for tup in call.tups}
-        if time in self.batch_times or self.remembers_since <= time <= self.wall():
+            self.batch_times = {round(tup.time, 6) for tup in call.tups}
+        if round(time, 6) in self.batch_times or self.remembers_since <= time <= self.wall():
             return True
         self.has_reported = True
         self.notify(NOTICE)

@@ -145,7 +145,8 @@ class Emitter:
                 "Pass seconds since 1970, such as tup.time, or a datetime with a time zone",
             )
         row = self.checked(values, out)
-        if self.check_time is not None and seconds != self.input_time() and not self.check_time(seconds):
+        # A datetime rounds the input's time to microseconds.
+        if self.check_time is not None and abs(seconds - self.input_time()) > 1e-6 and not self.check_time(seconds):
             self.check_time = None
         return (*row, seconds) if out.timed else row
 

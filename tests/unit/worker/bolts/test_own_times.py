@@ -1,6 +1,7 @@
 """A bolt that sets event times, below a spout that has none."""
 
 import asyncio
+from datetime import UTC, datetime
 
 import pytest
 
@@ -65,7 +66,7 @@ class Spread(Bolt):
     outputs = ("at",)
 
     def execute(self, tup):
-        self.emit(tup.values, time=tup.time - tup["at"] % 10 / 10)
+        self.emit(tup.values, time=tup.time - tup["at"] % 10 / 7)
 
 
 def build(bolt, rows=3, event_time=None, last=Views):
@@ -86,6 +87,11 @@ def count_notices(topology):
 def test_only_a_time_that_no_input_has_is_reported(kind):
     assert count_notices(build(kind(lambda tup: tup["at"]), rows=1)) == 1
     assert count_notices(build(kind(lambda tup: tup.time))) == 0
+
+
+@pytest.mark.parametrize("kind", [Plain, Batched])
+def test_the_time_of_an_input_may_be_passed_as_a_datetime(kind):
+    assert count_notices(build(kind(lambda tup: datetime.fromtimestamp(tup.time, UTC)))) == 0
 
 
 def test_it_is_reported_once():
