@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import threading
 from collections import deque
 from collections.abc import Callable
@@ -11,6 +12,8 @@ from typing import Any, Generic, Protocol, TypeVar
 from rainband.client.running import sleep
 from rainband.clock import SystemClock, VirtualClock
 from rainband.local.engine import Engine
+from rainband.records.heartbeats import HELD_ROWS, HELD_S
+from rainband.worker.flow.emitters import EMITS_MAX
 from rainband.worker.offloop.tracing import with_callers_trace
 
 R = TypeVar("R")
@@ -109,6 +112,7 @@ class ThreadDriver:
         self._clock = SystemClock()
         self._calls: deque[EngineCall[Any]] = deque()
         self._stopping = False
+        self._reported_spouts: set[tuple[str, int]] = set()
         self._broken: BaseException | None = None
         self._thread = threading.Thread(target=with_callers_trace(self._run), name="rainband-local", daemon=True)
         self._thread.start()
@@ -119,13 +123,26 @@ class ThreadDriver:
         call = EngineCall(function)
         self._calls.append(call)
         self.engine.hub.wake()
+        report_at = self._clock.now() + HELD_S
         while not call.done.wait(1.0):
             if not self._thread.is_alive():
                 raise RuntimeError("the cluster's thread has ended") from self._broken
+            if self._clock.now() >= report_at:
+                self._report_held_rows()
         if call.error is not None:
             raise call.error
         result: R = call.result
         return result
+
+    def _report_held_rows(self) -> None:
+        """Log the rows that a plain next_tuple holds. Its worker cannot, because that call blocks the engine."""
+        for worker in self.engine.running_workers():
+            for task, spout in list(worker.wiring.local_spouts.items()):
+                emitter = spout.runner.emitter
+                has_emitted = emitter.active and emitter.begun > emitter.begun_max - EMITS_MAX
+                if has_emitted and (spout.component, task) not in self._reported_spouts:
+                    self._reported_spouts.add((spout.component, task))
+                    logging.getLogger("rainband.topology").warning("%s: %s", spout.component, HELD_ROWS)
 
     def pause(self, seconds: float) -> None:
         sleep(seconds)

@@ -23,6 +23,7 @@ class NewsWatcher:
         self.has_news = threading.Event()
         self.is_ending = False
         self.look_at = 0.0
+        self.next_pass_at = 0.0
         self.seen: object = None
         self.changed_at = 0.0
         self.is_settled = False
@@ -30,7 +31,8 @@ class NewsWatcher:
 
     def look(self, now: float, idle_s: float) -> None:
         """After a pass, which the next one follows in `idle_s` seconds."""
-        if now + max(0.0, idle_s) < self.look_at:
+        self.next_pass_at = now + max(0.0, idle_s)
+        if self.next_pass_at < self.look_at:
             return
         self.look_at = now + LOOK_S
         workers = self.engine.running_workers()
@@ -52,4 +54,5 @@ class NewsWatcher:
         """
         self.has_news.wait(min(seconds, LOOK_S) if self.is_ending else seconds)
         self.has_news.clear()
-        return not self.is_settled
+        # If a call blocks the engine, asking for statistics lets the driver report it.
+        return not self.is_settled or self.engine.clock.now() > self.next_pass_at + SETTLED_S

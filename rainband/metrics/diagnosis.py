@@ -164,13 +164,6 @@ def how_to_add_slots(count: int) -> str:
     return f"To add them: rainband supervisor --slots {count} --nimbus HOST:PORT"
 
 
-def stuck_workers(name: str, silent_s: Mapping[str, float], component: str = "") -> Diagnosis:
-    """Explain that workers have been silent for so many seconds, because of a call of `component` if that is known."""
-    workers = listed([f"{worker} for {seconds:.0f} s" for worker, seconds in silent_s.items()])
-    text = f"A call{component and f' of `{component}`'} has not returned and is blocking its worker: {workers}."
-    return Diagnosis.of(Cause.FAILING, text, see("stacks", name), component)
-
-
 def waits_for_hosts(supervisors: Sequence[str]) -> Diagnosis:
     """Explain that no other host takes over from these, which are down."""
     text = f"Waiting for {listed(supervisors)}, because no other host has that part of its state."

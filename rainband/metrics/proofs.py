@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from functools import partial
 
 from rainband.legacy_texts import is_held_by_partition
-from rainband.metrics.diagnosis import HELD_BACK, full_places, listed, stuck_workers
+from rainband.metrics.diagnosis import HELD_BACK, full_places, listed
 from rainband.metrics.standstill import (
     clock_of,
     explanation,
@@ -28,6 +28,7 @@ from rainband.metrics.standstill import (
 from rainband.metrics.terms import Terms
 from rainband.metrics.trends import LATELY_S, STUCK_S, Lately
 from rainband.records.health import Finding, Verdict, see
+from rainband.records.heartbeats import LOOP_ADVICE
 from rainband.records.statistics import ComponentStatistics, Statistics
 
 SILENT_S = 10.0
@@ -43,12 +44,13 @@ def of_reports(now: Statistics) -> Iterator[Finding]:
     """Supervisors and workers that do not report."""
     component_of = {task.task: task.component for task in now.tasks}
     blockers = {f"{worker.host}:{worker.port}": component_of.get(worker.blocked_by) for worker in now.workers}
+    silent = listed([f"{name} for {seconds:.0f} s" for name, seconds in now.silent.items()])
     if blocker := next(filter(None, map(blockers.get, now.silent)), None):
-        said = stuck_workers(now.name, now.silent, blocker)
-        yield failing("silent", said.text, said.hint or said.cure, blocker)
+        advice = f" {LOOP_ADVICE}." if blocker in now.components and now.components[blocker].kind == "spout" else ""
+        text = f"A call of `{blocker}` has not returned and is blocking its worker: {silent}.{advice}"
+        yield failing("silent", text, see("stacks", now.name), blocker)
     elif now.silent:
         found = failing if max(now.silent.values()) >= SILENT_S else degraded
-        silent = listed([f"{name} for {seconds:.0f} s" for name, seconds in now.silent.items()])
         yield found("silent", f"There is no report from {silent}.", see("stacks", now.name))
 
 

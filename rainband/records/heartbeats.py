@@ -327,10 +327,9 @@ class DiskSpace(Record, frozen=True):
 
 
 CLEANUP_CUT_OFF = "cleanup_cut_off"  # the code of a `SlotProcess.cut_off`
-HELD_ROWS = (  # what `TaskCount.holds_rows` means
-    "next_tuple has held emitted rows for over 10 s, because they are sent only when it returns. Return after each "
-    "message, instead of looping over the consumer"
-)
+HELD_S = 10.0
+HELD_ROWS = "next_tuple has held rows for over 10 s, and sends them only when it returns. Return after each message"
+LOOP_ADVICE = "If next_tuple loops over a consumer, return after each message instead"
 
 
 class SlotProcess(Record, frozen=True):

@@ -36,6 +36,7 @@ from rainband.host.messages import (
 )
 from rainband.logs.lines import Origin, as_text, topology_in
 from rainband.metrics.causes import thinned
+from rainband.records import heartbeats
 from rainband.records.checkpoints import CheckpointPart
 from rainband.records.heartbeats import CLEANUP_CUT_OFF, ErrorRecord, SlotProcess, WorkerHeartbeat, WorkerState
 from rainband.records.placement import Assignment, Slot
@@ -633,6 +634,8 @@ class SlotController:
         """Report the task whose call does not return, with its stack."""
         plan = read_plan(self.supervisor.disk.home(self.slot.topology or ""))
         component = plan.component_of.get(request.task, SYSTEM) if plan is not None else SYSTEM
+        if plan is not None and component in plan.components and plan.components[component].kind == "spout":
+            request.standstill += f". {heartbeats.LOOP_ADVICE}"
         who = f"component '{component}', task {request.task}: {request.standstill}"
         logger.warning("slot %d: worker %d of %s: %s\n%s", self.port, self.slot.pid, self.slot.topology, who, text)
         where = component, request.task, self.supervisor.host, self.port

@@ -7,7 +7,6 @@ import pytest
 
 from kit.clusters import beat, word_count
 from rainband.cluster.history_store import HistoryStore
-from rainband.metrics.diagnosis import stuck_workers
 from rainband.metrics.health import with_health
 from rainband.metrics.histogram import bucket_of
 from rainband.nimbus.deploys.pauses import paused_and_empty
@@ -92,9 +91,6 @@ def test_a_worker_whose_old_report_is_repeated_is_stuck() -> None:
     tally.hear(TWO, beat(ID, 6701, 2, host="h", uptime_s=17.0), 112.0)
     assert tally.silent_s(105.0) == {}
     assert tally.silent_s(112.0) == {"h:6700": 12.0}
-    found = stuck_workers("wc", tally.silent_s(112.0))
-    assert found.text.startswith("A call has not returned and is blocking its worker: h:6700 for 12 s.")
-    assert found.cure == "See: rainband stacks wc"
 
 
 @pytest.mark.parametrize("added", ["memory_left_bytes", "blocked_by", "positions"])

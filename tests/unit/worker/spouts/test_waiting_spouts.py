@@ -4,11 +4,13 @@ import asyncio
 import threading
 
 import pytest
+from msgspec.structs import replace
 
 from rainband import Bolt, LocalCluster, Spout, TopologyBuilder
 from rainband.cli.failures import side_notes
 from rainband.client.review import review_deploy
 from rainband.client.savepoints import UNCHANGED
+from rainband.metrics.proofs import of_reports
 from rainband.sources import IterableSpout
 from rainband.worker.offloop.call import CURRENT_CALL
 from rainband.worker.spouts.off_loop import GIVE_WAY_S
@@ -98,6 +100,46 @@ def test_a_long_poll_and_short_loops_get_no_notice(messages, wait_s):
         running = cluster.submit(build(Consuming(messages, wait_s)))
         cluster.advance(26)
         assert not running.errors()
+
+
+@pytest.mark.parametrize("component", ["jobs", "work"])
+def test_health_advises_a_spout_that_blocks_its_worker_to_return(component):
+    with LocalCluster(virtual_clock=True) as cluster:
+        running = cluster.submit(build(IterableSpout([1])))
+        cluster.advance(2)
+        statistics = running.statistics()
+    [task] = [task.task for task in statistics.tasks if task.component == component]
+    worker = replace(statistics.workers[0], host="h", port=6700, blocked_by=task)
+    [finding] = of_reports(replace(statistics, workers=(worker,), silent={"h:6700": 12.0}))
+    assert f"`{component}` has not returned and is blocking its worker: h:6700 for 12 s." in finding.text
+    assert ("return after each message" in finding.text) == (component == "jobs")
+    assert finding.cure == "See: rainband stacks jobs"
+
+
+RELEASED = threading.Event()
+
+
+class Holding(Spout):
+    outputs = ("number",)
+
+    def next_tuple(self):
+        self.emit([1], message_id=1)
+        RELEASED.wait(30)
+        self.finish()
+
+
+@pytest.mark.slow
+def test_a_local_run_reports_a_plain_spout_while_it_blocks_the_engine(monkeypatch, caplog):
+    def release_at_advice(record):
+        if "Return after each message" in record.getMessage():
+            RELEASED.set()
+        return True
+
+    RELEASED.clear()
+    monkeypatch.setattr("rainband.local.drivers.HELD_S", 0.0)
+    with caplog.filtering(release_at_advice), LocalCluster() as cluster:
+        cluster.submit(build(Holding())).wait_drained(60)
+    assert caplog.text.count("jobs: next_tuple has held rows") == 1
 
 
 @pytest.mark.parametrize(("repeatable", "warnings"), [(False, 1), (True, 0)])
