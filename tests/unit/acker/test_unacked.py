@@ -70,3 +70,33 @@ def test_tuples_in_flight_have_all_their_roots():
     for root, length in [(200, 1), (100, 2), (0, 1)]:
         runs.add_run(root, length, 0)
     assert roots_by_tuple(runs.take(), {0: [300], 2: 0}) == [(200, 300), (100,), (100,), (200, 300)]
+
+
+def test_the_labels_of_an_older_checkpoint_may_stand_for_any_row(rows):
+    complete(rows, 5)
+    rows.return_to(2)
+    rows.message_ids[4] = "d"
+    assert complete(rows, 6, {INPUT: [(1, (INPUT,))]}) == ([], [])
+
+
+def test_a_confirmation_keeps_what_the_next_checkpoint_needs(rows):
+    for number, roots in (1, (2, 3)), (2, (3,)):
+        rows.take_snapshot(number)
+        rows.reports.append(RootReport(number, {INPUT: [(1, roots)]}, []))
+    assert [rows.confirm(number) for number in (1, 1, 2)] == [(["a"], []), ([], []), (["b"], [])]
+    assert not rows.reports
+
+
+def test_a_snapshot_of_the_previous_generation_acks_nothing(rows):
+    complete(rows, 1, {INPUT: [(1, (2,))]})
+    rows.take_snapshot(2)
+    rows.return_to(1)
+    assert rows.confirm(2) == ([], [])
+
+
+def test_a_checkpoint_is_fruitless_only_if_rows_wait_and_none_gets_a_verdict(rows):
+    counts = []
+    for number, roots in enumerate([(1, 2, 3), (2, 3), (3,), (), ()]):
+        complete(rows, number, {INPUT: [(1, roots)]}, dead_lettered=[2])
+        counts.append(rows.fruitless_checkpoints)
+    assert counts == [1, 0, 0, 0, 0]

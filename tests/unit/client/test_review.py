@@ -5,6 +5,7 @@ import json
 import pytest
 from msgspec.structs import replace
 
+from kit.clusters import word_count
 from rainband import LocalCluster, Tumbling
 from rainband.checkpoints.mapping import savepoint_of_positions
 from rainband.cli import options
@@ -113,3 +114,14 @@ def test_a_dry_run_of_a_rollback_exits_as_the_rollback_would(cluster):
     cluster.submit(shop(step="sums"), replace=True, drop_state=["orders"]).wait_drained(60)
     codes = {"": 3, "--drop-state sums": 0, "--drop-state x": 3, "--with-state": 0, "--with-state --drop-state sums": 2}
     assert {flags: run(["rollback", "shop", "--dry-run", *flags.split()]) for flags in codes} == codes
+
+
+def test_only_a_stateful_version_is_warned_about_its_last_checkpoint():
+    adjustments = Adjustments(from_last_checkpoint=True)
+    assert "last checkpoint" in review_of(shop().plan, shop().plan, adjustments).warnings[0]
+    assert review_of(word_count(), word_count(), adjustments).warnings == []
+
+
+def test_a_refused_component_has_no_other_outcome():
+    review = review_of(shop(window=Tumbling(5)).plan, shop().plan)
+    assert {outcome.result for outcome in review if outcome.component == "orders"} == {"refused"}

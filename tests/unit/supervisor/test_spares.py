@@ -20,7 +20,7 @@ from rainband.records.spares import SPARES, SpareOrder
 from rainband.supervisor import load_checks, processes, spares
 from rainband.supervisor.disk import SupervisorDisk
 from rainband.supervisor.host_shares import THREADS, HostShares
-from rainband.supervisor.spare_rules import MB
+from rainband.supervisor.spare_rules import MB, SpareNeed, merge_needs
 
 ID = "wc-2-0"
 
@@ -235,3 +235,45 @@ def test_one_process_makes_all_checks_of_a_deploy(host, ending, alive):
         check("last", host.plan if ending == "savepoint" else word_count(), savepoint=state)
     assert [process.is_alive for process in host.started] == alive
     assert not list(host.disk.topologies.iterdir())
+
+
+def test_another_topology_gets_neither_the_spares_nor_their_home(host):
+    for spare in host.order():
+        spare.load()
+    host.disk.memory.assignments["other-3-0"] = host.place()
+    host.spares.move_in("other-3-0")
+    assert host.spares.take("other-3-0", 1, ["command"]) is None
+    assert host.take(1) is host.started[0]
+
+
+def test_a_spare_that_still_imports_ends_before_the_worker_starts(host):
+    host.order()
+    host.spares._clock = SimpleNamespace(now=lambda: 1.0, wall=lambda: 1.0)
+    assert host.take(1) is None
+    assert "still importing" in host.notice()
+    assert not any(spare.is_alive for spare in host.started)
+
+
+def test_no_spare_starts_without_its_code(host, monkeypatch):
+    monkeypatch.setattr(spares, "prepare_home", lambda home, *_: home.read_bytes())
+    assert host.order() == []
+    assert "could not be fetched" in host.notice()
+
+
+def test_the_slots_of_other_hosts_get_no_spare_here(host):
+    host.disk.memory.supervisor = "b"
+    assert host.order() == []
+
+
+def test_a_standing_spare_stays_until_the_placement_changes(host):
+    prepare_home(host.disk.home(ID), host.plan.encode())
+    for now, spout_port in enumerate([2, 2, 1]):
+        host.disk.memory.assignments[ID] = host.place(spout_port)
+        host.look(now)
+    assert [spare.is_alive for spare in host.started] == [False, True]
+
+
+def test_workers_share_a_spare_only_if_their_processes_are_alike():
+    kinds = [("1", None, False), ("2", None, False), ("1", 500, False), ("1", None, True)]
+    needs = [SpareNeed(1, *kind, frozenset()) for kind in kinds]
+    assert merge_needs(needs + needs) == needs

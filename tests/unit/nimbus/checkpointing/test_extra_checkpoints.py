@@ -1,15 +1,19 @@
 """A pause takes one extra checkpoint, once its queues are empty or its wait ends. The clock is virtual."""
 
 import asyncio
+import dataclasses
 from itertools import accumulate, islice, pairwise
 from types import SimpleNamespace
 
 import pytest
+from msgspec.structs import replace
 
+from kit.clusters import word_count
 from kit.parts import ReliableNumbers
 from rainband import LocalCluster, Sink, State, StatefulBolt, TopologyBuilder
 from rainband.client.savepoints import POLL_MAX_S, poll_intervals, read_savepoint
-from rainband.nimbus.checkpointing.extra_checkpoints import ExtraCheckpoints
+from rainband.nimbus.checkpointing.extra_checkpoints import ExtraCheckpoints, has_input
+from rainband.records.heartbeats import TaskCount
 
 ROW_S = 0.25
 ROWS = 10
@@ -91,3 +95,21 @@ def test_the_polls_of_a_client_add_little_to_a_pause():
     intervals = list(islice(poll_intervals(), 100))
     assert all(later <= 1.1 * earlier + 0.01 for earlier, later in pairwise(accumulate(intervals)))
     assert intervals[-1] == POLL_MAX_S
+
+
+@pytest.mark.parametrize("field", ["queued", "retrying", "call_age_s"])
+def test_a_bolt_has_input_while_a_tuple_waits_or_runs(field):
+    entry = SimpleNamespace(plan=word_count())
+    names = ["lines", "count", "unknown"]
+    assert [name for name in names if has_input(entry, TaskCount(1, name, **{field: 1}))] == ["count"]
+
+
+def test_a_heartbeat_from_before_the_last_request_does_not_show_empty_queues(cluster):
+    submit_backlog(cluster, rows=0).wait_drained(120)
+    known = cluster.do(lambda engine: engine.nimbus._topologies.find("job"))
+    assignment = known.entry.assignment
+    requested = dataclasses.replace(known.entry, assignment=replace(assignment, version=assignment.version + 1))
+    extra = ExtraCheckpoints()
+    extra.passed_over = 1
+    assert extra.is_due(known.entry, known.reports, wait_ends_at=9.0, now=0.0)
+    assert not extra.is_due(requested, known.reports, wait_ends_at=9.0, now=0.0)

@@ -94,3 +94,11 @@ def test_a_slow_store_lowers_the_rate_but_one_slow_write_does_not():
         paces.append(cluster.pass_parts(number)["s0"].pace_s)
         cluster.core.checkpoints.pace.spent(0.15)
     assert (paces[2], paces[-1]) == (0.1, pytest.approx(0.5))
+
+
+def test_a_new_generation_does_not_inherit_the_pace():
+    cluster = Cluster(workers=1)
+    assert cluster.report(1, [0.1]) == 0.1
+    worker = beat(cluster.assignments[0].topology_id, ended_generation=0)
+    reply = cluster.handle(heartbeat("s0", worker, ports=(6700,)))
+    assert (reply.paces, reply.short_messages) == ({}, ())

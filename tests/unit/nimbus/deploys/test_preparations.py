@@ -137,3 +137,27 @@ def test_a_rebalance_pauses_only_when_its_spares_are_ready():
         for _ in range(2):
             scene.hear(after_s=1, spares={order.token: report})
         assert scene.ask(GetTopology("wc")).assignment.status == status
+
+
+def test_spares_end_if_the_new_workers_never_start(scene):
+    scene.submit()
+    assert [bool(scene.hear(after_s=after_s).spare_orders) for after_s in [0] + [10] * 12] == [True] * 12 + [False]
+
+
+def test_another_deploy_neither_waits_for_these_spares_nor_ends_them(scene):
+    assert scene.has_spares("other")
+    scene.ask(AbandonDeploy("other"))
+    assert not scene.has_spares()
+
+
+def test_a_supervisor_that_has_lost_the_order_gets_the_plan_until_the_wait_ends(scene):
+    scene.hear(spares={"t": SpareReport(is_loading=True)})
+    assert scene.hear(after_s=6).spare_orders[0].plan
+    assert scene.has_spares()
+    assert not scene.hear().spare_orders[0].plan
+
+
+def test_a_rebalance_orders_no_spares_unless_the_topology_asks_for_them():
+    scene = Scene("never")
+    scene.ask(Rebalance("wc", 30.0, 2))
+    assert not scene.hear().spare_orders

@@ -6,10 +6,11 @@ from msgspec.structs import replace
 from kit.parts import ReliableNumbers
 from rainband import LocalCluster, State, StatefulBolt, TopologyBuilder
 from rainband.checkpoints.file_chain import FileChain
+from rainband.errors import WireError
 from rainband.host.messages import CheckpointDone
 from rainband.records.checkpoints import PacedCheckpoint
 from rainband.records.placement import TopologyStatus
-from rainband.worker.checkpointing.protocol import BARRIER, NUMBER
+from rainband.worker.checkpointing.protocol import BARRIER, ENDS_CHAIN, GIVE_UP_S, NUMBER
 
 NOW = 100.0
 
@@ -71,3 +72,56 @@ def test_a_pause_compacts_small_state_unless_nimbus_has_its_files(keeper, status
     checkpoints.chain.number = checkpoints.number = 32
     checkpoints.take_snapshot(checkpoints.number + 1, NOW)
     assert checkpoints.snapshot.whole == is_whole
+
+
+def test_a_late_confirmation_changes_nothing(keeper):
+    checkpoints = keeper.checkpoints
+    checkpoints.confirm(checkpoints.number, NOW)
+    checkpoints.hurry()
+    for number in checkpoints.number, checkpoints.number - 1:
+        checkpoints.confirm(number, NOW)
+        assert (checkpoints.confirmed, checkpoints.next_at) == (checkpoints.number, 0.0)
+
+
+def test_the_confirmation_of_an_earlier_checkpoint_deletes_no_file(keeper):
+    checkpoints = keeper.checkpoints
+    name = f"{checkpoints.chain.prefix}0-50"
+    checkpoints.files.write(name, b"")
+    checkpoints.take_snapshot(checkpoints.number + 1, NOW)
+    checkpoints.confirm(checkpoints.number - 1, NOW)
+    assert checkpoints.files.written(name)
+
+
+def test_a_snapshot_that_has_missed_the_end_of_its_chain_is_replaced(keeper):
+    checkpoints = keeper.checkpoints
+    number = checkpoints.number
+    (peer,) = checkpoints.awaited_barriers
+    checkpoints.receive_barrier(peer, NUMBER.pack(BARRIER, number - 1) + ENDS_CHAIN, NOW)
+    assert (checkpoints.number, checkpoints.awaited_barriers) == (number + 1, {peer})
+
+
+def test_a_malformed_barrier_is_refused(keeper):
+    (peer,) = keeper.checkpoints.awaited_barriers
+    for payload in BARRIER, NUMBER.pack(BARRIER, 1) + b"?":
+        with pytest.raises(WireError):
+            keeper.checkpoints.receive_barrier(peer, payload, NOW)
+
+
+def test_neither_a_pause_nor_a_hurry_overtakes_an_unconfirmed_checkpoint(keeper):
+    checkpoints = keeper.checkpoints
+    keeper.place(replace(checkpoints.assignment, status=TopologyStatus.SAVING))
+    checkpoints.hurry()
+    assert checkpoints.next_at > 0
+    assert not checkpoints.is_awaited(NOW)
+    checkpoints.confirm(checkpoints.number, NOW)
+    assert checkpoints.is_awaited(checkpoints.next_at)
+
+
+def test_each_checkpoint_that_times_out_gives_the_next_more_time(keeper):
+    checkpoints = keeper.checkpoints
+    for after_s, factor in (1.0, 1), (GIVE_UP_S, 2), (2 * GIVE_UP_S, 4):
+        checkpoints.take_snapshot(checkpoints.number + 1, checkpoints.began_at + after_s)
+        assert checkpoints.give_up_s == factor * GIVE_UP_S
+    checkpoints.confirm(checkpoints.number, checkpoints.began_at)
+    checkpoints.take_snapshot(checkpoints.number + 1, checkpoints.began_at)
+    assert checkpoints.give_up_s == GIVE_UP_S

@@ -44,3 +44,11 @@ def test_a_rate_limit_per_key_defers_no_other():
     retries = EarlyRetries(RetryPolicy(throttle_per_key=True), {})
     retries.note_failure(JAM, ErrorKind.UNKNOWN, RetryLater(5), 0)
     assert (retries.defer_if_paused(JAM, 1), retries.defer_if_paused(TEA, 1)) == (True, False)
+
+
+def test_a_deferred_key_keeps_its_place_and_its_failures():
+    retries = EarlyRetries(RetryPolicy(), {TEA: (3, 1)})
+    retries.note_failure(JAM, ErrorKind.UNKNOWN, RetryLater(5), 2)
+    retries.list_due(set(), 6)
+    assert retries.defer_if_paused(TEA, 6)
+    assert retries.waiting[TEA] == (3, 1)

@@ -288,3 +288,18 @@ def test_it_is_closed_if_a_rebalance_moves_it(blocking: bool, monkeypatch: pytes
         moved = Noting.events[-1][1]
         assert sorted(Noting.events[2:]) == [("close", moved), ("open", moved)]
         assert running.state("count", 1) == {"rows": 3}, "only the spout that has moved starts over"
+
+
+class OneRow(Numbers):
+    def next_tuple(self):
+        super().next_tuple()
+        self.finish()
+
+
+def test_a_finished_spout_stays_finished():
+    with LocalCluster(virtual_clock=True, supervisors=2) as cluster:
+        running = cluster.submit(topology(OneRow()))
+        running.wait_drained(30)
+        cluster.kill_worker("count")
+        cluster.advance(5)
+        assert running.state("count") == {"rows": 1}

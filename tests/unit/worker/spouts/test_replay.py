@@ -1,7 +1,7 @@
 """A replayed row is the same row as before."""
 
 from kit.bench import Bench
-from kit.parts import Sink
+from kit.parts import ReliableNumbers, Sink
 from rainband import Bolt, ReliableSpout, SourceBatch, TopologyBuilder
 
 
@@ -59,3 +59,22 @@ def test_a_replay_keeps_the_event_time_from_its_source():
     builder.set_spout("rows", DatedBySource())
     builder.set_bolt("check", FailFirst("time")).shuffle_grouping("rows")
     assert run(builder) == [42.0, 42.0]
+
+
+class FailAll(Bolt):
+    def execute(self, tup):
+        raise ValueError("never")
+
+
+class SlowRetries(ReliableNumbers):
+    retry_delay_s = 10.0
+
+
+def test_failed_rows_limit_how_far_a_spout_reads_ahead():
+    builder = TopologyBuilder("replay", config={"topology.max.spout.pending": 2})
+    builder.set_spout("rows", SlowRetries(100))
+    builder.set_bolt("check", FailAll()).shuffle_grouping("rows")
+    bench = Bench(builder.create_topology(), 1)
+    for _ in range(50):
+        bench.round()
+    assert bench.total("rows", "emitted") == 2
