@@ -12,7 +12,7 @@ TOKEN = re.compile(r"""'[^']*'|"[^"]*"|not\s+in\b|[\w.]+|[<>=!~]+|[()]""")
 COMPARISONS = {"==": "!=", "!=": "==", "<": ">=", ">=": "<", ">": "<=", "<=": ">", "in": "not in", "not in": "in"}
 # De Morgan's laws. The additional parentheses keep the precedence.
 OPPOSITES = COMPARISONS | {"and": "or", "or": ") and (", "(": "((", ")": "))"}
-WITH_EXTRAS = re.compile(r"[\w.-]+\s*\[")
+WITH_EXTRAS = re.compile(r"[\w.-]+\s*\[.*?\]")
 
 
 def split_marker(line: str) -> tuple[str, str]:
@@ -35,16 +35,17 @@ def restrict(line: str, marker: str) -> str:
 
 def add_other_platforms(pins: Sequence[str], lines: Sequence[str], foreign: Sequence[str]) -> list[str]:
     """Return the `pins` of `lines`, followed by the `foreign` lines, whose markers do not hold here."""
-    with_extras = [line for line in lines if WITH_EXTRAS.match(line) and line not in foreign]
-    constraints = read_constraints(lines)
-    # Pins have no extras, which may need more packages elsewhere.
-    added = [*foreign, *with_hashes([HASH.sub("", line) for line in with_extras], lines)]
+    added = list(foreign)
+    # Pins have no extras, which may need more packages elsewhere. A repeated Git branch would contradict its pin.
+    for line in lines:
+        if (extras := WITH_EXTRAS.match(line)) and line not in foreign and package_in(line) in map(package_in, pins):
+            added += with_hashes([f"{extras[0]} ; {split_marker(line)[1]}".removesuffix(" ; ")], lines)
     for line in foreign:
         package = package_in(line)
         requirement, marker = split_marker(line)
-        added += [restrict(constraint, marker) for constraint in constraints if package_in(constraint) == package]
+        added += [restrict(limit, marker) for limit in read_constraints(lines) if package_in(limit) == package]
         # Where this line chooses the version, the pin would contradict it. Two operators have no opposite.
         if re.search("[<>=@]", requirement) and not re.search("~=|===", marker):
             pins = [restrict(pin, negate(marker)) if package_in(pin) == package else pin for pin in pins]
-            added += [other for other in lines if package_in(other) == package]
+            added += [restrict(other, marker) for other in lines if package_in(other) == package and other != line]
     return list(dict.fromkeys([*pins, *added]))

@@ -31,4 +31,16 @@ def test_a_semicolon_in_a_url_is_not_a_marker():
 def test_a_pin_gives_way_only_where_another_version_is_required():
     foreign = ["old<2 ; os_name == 'nt'", "any ; os_name == 'nt'"]
     pins = add_other_platforms(["old==2 --hash=sha256:00", "any==2"], ["old>0", "any[gpu]", *foreign], foreign)
-    assert pins == ["old==2 ; (os_name != 'nt') --hash=sha256:00", "any==2", *foreign, "any[gpu]", "old>0"]
+    assert pins[:2] == ["old==2 ; (os_name != 'nt') --hash=sha256:00", "any==2"]
+    assert pins[2:] == [*foreign, "any[gpu]", "old>0 ; os_name == 'nt'"]
+
+
+@pytest.mark.parametrize("marker", ["", " ; os_name == 'posix'"])
+def test_extras_do_not_bring_back_the_branch_of_a_pinned_commit(marker):
+    pin = f"lib @ git+https://example.com/lib@1e16d76{marker}"
+    lines = [f"lib[gpu] @ git+https://example.com/lib@main{marker}"]
+    assert add_other_platforms([pin], lines, []) == [pin, f"lib[gpu]{marker}"]
+
+
+def test_extras_of_a_supplied_package_need_no_environment():
+    assert add_other_platforms([], ["rainband[http]"], []) == []
