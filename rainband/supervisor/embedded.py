@@ -34,6 +34,7 @@ PATHS = frozenset(
     ("keys.dir", "supervisor.secrets.dir", *(f"nimbus.zookeeper.{what}.file" for what in ("auth", "ca", "cert", "key")))
 )
 PROXIES = ("http_proxy", "https_proxy", "all_proxy", "no_proxy")
+UV_PATHS = re.compile(r"NETRC|UV_\w*(FILE|DIR|LINKS|INDEX|URL|CONSTRAINT|OVERRIDE|EXCLUDE|PROJECT)")
 LOGGED = re.compile(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d,\d+ [A-Z]+ ")
 LOG_BYTES_MAX = 8 * 1024 * 1024
 ENDS: dict[int, type[RainbandError]] = {kind.exit_code: kind for kind in (UsageError, Refused, NotAllowed)}
@@ -289,7 +290,7 @@ def _supervisor_variables() -> dict[str, str]:
     """Return all variables, which a supervisor filters for its workers. uv may need any, for a mirror or a proxy."""
     variables = processes.environment(passed=["*"])
     for name, value in variables.items():
-        if name.startswith(("UV_", "NETRC")) and os.path.exists(value):  # uv will run in another directory
+        if UV_PATHS.fullmatch(name) and os.path.exists(value):  # uv will run in another directory
             variables[name] = os.path.abspath(value)
     return variables
 

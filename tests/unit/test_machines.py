@@ -81,12 +81,15 @@ def test_only_the_supervisors_of_up_get_the_mirror(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "mirror.toml").touch()
     monkeypatch.setenv("UV_CONFIG_FILE", "mirror.toml")
+    (tmp_path / "aws").mkdir()
+    monkeypatch.setenv("UV_INDEX_MIRROR_USERNAME", "aws")
     monkeypatch.setattr(processes, "start_process", lambda argv, **how: SimpleNamespace(pid=0, argv=argv, **how))
     cluster = EmbeddedCluster(tmp_path)
     for name in cluster.names:
         cluster._start(name)
     nimbus, supervisor = cluster.children.values()
     assert supervisor.env["UV_CONFIG_FILE"] == str(tmp_path / "mirror.toml")
+    assert supervisor.env["UV_INDEX_MIRROR_USERNAME"] == "aws"
     assert "UV_CONFIG_FILE" not in nimbus.env
     assert "supervisor.worker.env=[]" in supervisor.argv
     assert processes.environment(supervisor.env) == processes.environment()
