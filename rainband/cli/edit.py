@@ -63,6 +63,7 @@ def edit_command(
     from rainband.ui.server import PageServer
 
     config = daemons.daemon_config(config_file, settings, ui_port=port, state_dir=state, supervisor_secrets_dir=secrets)
+    daemons.raise_open_file_limit()
     daemons.log_to_stderr(verbose)
     with daemons.stopped_by_signals(), contextlib.ExitStack() as stack:
         Path(folder).mkdir(parents=True, exist_ok=True)

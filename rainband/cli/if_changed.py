@@ -79,7 +79,7 @@ def _describe_requirements(requirements: ListedRequirements) -> list[object]:
     """Return the lines as they are written, with the contents of the files that they name in place of the paths."""
     from rainband.packaging.requirements import constraints_in, folder_in
 
-    described: list[object] = [wheel.parent.name for wheel in requirements.built_wheels]
+    described: list[object] = [wheel.parent.name for wheel in requirements.built_wheels.values()]
     for line in requirements.lines:
         if folder := folder_in(line):
             described.append(_hash_files((wheel.name, wheel) for wheel in folder.glob("*.whl")))

@@ -39,8 +39,7 @@ class ListedRequirements:
 
     directory: Path
     lines: list[str] = field(default_factory=list)
-    built_wheels: list[Path] = field(default_factory=list)
-    wheel_lines: list[str] = field(default_factory=list)  # their URLs, with markers
+    built_wheels: dict[str, Path] = field(default_factory=dict)  # by requirement: the URL and any marker
 
 
 def install_requirements(
@@ -134,8 +133,7 @@ def _add_file(listed: ListedRequirements, file: Path, script: Path, warn: Callab
                 raise
             warn(f"{path} cannot be built here, so hosts with {marker} will lack it. Submit from such a host")
             continue
-        listed.built_wheels.append(wheel)
-        listed.wheel_lines.append(f"{wheel.as_uri()} ; {marker}" if marker else wheel.as_uri())
+        listed.built_wheels[f"{wheel.as_uri()} ; {marker}" if marker else wheel.as_uri()] = wheel
 
 
 def _export_if_satisfying(lock: Lock) -> str | None:
@@ -167,7 +165,7 @@ def install_listed(listed: ListedRequirements) -> list[str]:
     from rainband.supervisor import environments
 
     pinned = environments.resolve(listed.lines, listed.directory) if listed.lines else []
-    pinned += dict.fromkeys(listed.wheel_lines)
+    pinned += listed.built_wheels.keys()
     if pinned:
         pinned += [line for line in listed.lines if line.startswith((OVERRIDDEN, EXCLUDED))]
         environment = environments.build(pinned, Path.cwd(), cache_folder() / "environments")

@@ -22,43 +22,38 @@ FAILED = zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL | zmq.EVENT_HANDSHAKE_FAILED_PROTO
 
 def key_problem(context: Context, address: str, keys: Keys | None) -> NotAllowed | None:
     """The problem of `keys` for the Nimbus at `address`, or None if the keys are not the problem."""
-    mechanism = mechanism_at(address)
+    try:
+        with posix.create_connection(split_address(address), timeout=LOOK_S) as connection:
+            host, port = connection.getpeername()[:2]  # libzmq would try only one of a name's addresses
+            mechanism = read_mechanism(connection)
+    except OSError:
+        return None
     if mechanism == "CURVE" and keys is None:
         fix = "Set keys.dir to the directory of the cluster's key: RAINBAND_KEYS_DIR, or -c keys.dir=DIRECTORY"
         return NotAllowed(f"the Nimbus at {address} requires a key, and none is configured here", fix)
     if mechanism == "NULL" and keys is not None:
         fix = "Unset keys.dir here, or start Nimbus with it"
         return NotAllowed(f"the Nimbus at {address} does not use keys, but one is configured here", fix)
-    if mechanism == "CURVE" and keys is not None and handshake_fails(context, address, keys):
+    if mechanism == "CURVE" and keys is not None and handshake_fails(context, host, port, keys):
         return NotAllowed(f"the Nimbus at {address} uses a different key", "Set keys.dir to the directory of its key")
     return None
 
 
-def mechanism_at(address: str) -> str:
-    """The mechanism that the ZeroMQ socket at `address` announces, "NULL" or "CURVE", or '' if there is none."""
+def read_mechanism(connection: posix.socket) -> str:
+    """The mechanism that the ZeroMQ peer announces, "NULL" or "CURVE", or '' if there is none."""
     greeting = b""
-    try:
-        with posix.create_connection(split_address(address), timeout=LOOK_S) as connection:
-            connection.settimeout(LOOK_S)
-            connection.sendall(GREETING)
-            while len(greeting) < MECHANISM.stop and (more := connection.recv(64)):
-                greeting += more
-    except OSError:
-        return ""
+    connection.sendall(GREETING)
+    while len(greeting) < MECHANISM.stop and (more := connection.recv(64)):
+        greeting += more
     if greeting[:1] != GREETING[:1] or greeting[9:11] != GREETING[9:11]:
         return ""
     return greeting[MECHANISM].rstrip(b"\0").decode("ascii", "replace")
 
 
-def handshake_fails(context: Context, address: str, keys: Keys) -> bool:
-    """Whether the server at `address` aborts the handshake."""
+def handshake_fails(context: Context, host: str, port: int, keys: Keys) -> bool:
+    """Whether the server aborts the handshake."""
     from zmq.utils.monitor import recv_monitor_message  # it imports asyncio, which would slow every command's start
 
-    try:
-        with posix.create_connection(split_address(address), timeout=LOOK_S) as connection:
-            host, port = connection.getpeername()[:2]  # libzmq would try only one of a name's addresses
-    except OSError:
-        return False
     socket = make_socket(context, zmq.DEALER, keys, server=False, high_water=1, bytes_max=1)
     with socket, socket.get_monitor_socket(FAILED | zmq.EVENT_HANDSHAKE_SUCCEEDED) as monitor:
         socket.connect(endpoint(host, port))
