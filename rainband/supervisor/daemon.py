@@ -135,6 +135,7 @@ class Supervisor:
         self.localizer = Localizer(disk.topologies, self.downloads.call, self._arrived, self.downloads.events)
         self.log_search = LogSearch(disk.logs, disk.memory.supervisor, self.host, self.downloads.call)
         self.spares = Spares(config, disk, self.shares, self.host, self.downloads.call)
+        self.reported_spares = self.spares.report()
         self.load_checker = LoadChecker(
             disk.memory.supervisor, disk.topologies, self.shares.whole_host, self.limits.start_timeout_s,
             self.downloads.call, self.control.wake, self.keys_file,
@@ -458,7 +459,9 @@ class Supervisor:
 
     def _report(self, now: float) -> None:
         news = any(controller.changed for controller in self.controllers.values()) or bool(self.answers)
-        if self.core.heartbeat_due(now, news or bool(self.load_checker.results()) or self.spares.has_news()):
+        spares = self.spares.report()
+        if self.core.heartbeat_due(now, news or bool(self.load_checker.results()) or spares != self.reported_spares):
+            self.reported_spares = spares
             self.core.asked(now)
             self.nimbus_link.report(self._heartbeat())
 

@@ -116,10 +116,10 @@ class LoadChecker:
                 self.waiting[loader.token] = loader
             else:
                 loader.end()  # before the result lets workers start, which may need a port or GPU that it holds
-        if result.problem and check.request.savepoint is None:
+        if result.problem and request.savepoint is None:
             problem = f"the new version failed to load on supervisor {self.supervisor}, so nothing was changed"
             result = LoadResult(f"{problem}: {result.problem}", result.fix, reason=result.reason)
-        if result.problem and check.request.warm_ups and not check.cancelled.is_set():
+        if result.problem and request.warm_ups and not check.cancelled.is_set():
             logger.warning("state could not be preloaded, so its workers take longer to start: %s", result.problem)
         check.result = result
         check.ended.set()

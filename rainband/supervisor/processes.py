@@ -456,11 +456,7 @@ def end_group(processes: Sequence[WatchedProcess], grace_s: float) -> None:
         process.send_signal(signal.SIGTERM)
     psutil.wait_procs([p for p in map(_handle, processes) if p is not None], timeout=grace_s)
     for process in processes:
-        if process.alive():
-            process.kill()
-        with contextlib.suppress(subprocess.TimeoutExpired):
-            process.reap()
-        process.close()
+        process.end()
 
 
 def _handle(process: WatchedProcess) -> psutil.Process | None:

@@ -18,7 +18,7 @@ RETRY_MAX_S = 600.0
 
 @dataclass(frozen=True)
 class SpareNeed:
-    """What the process of the worker on `port` must be like."""
+    """The requirements for the process of the worker on `port`."""
 
     port: int
     threads: str  # libraries read this variable on import
@@ -47,15 +47,11 @@ def describe_need(plan: Plan, assignment: Assignment, slot: Slot, threads: str, 
 
 def merge_needs(needs: Iterable[SpareNeed]) -> list[SpareNeed]:
     """Return the fewest spares of which one can replace any of these workers after a crash."""
-    merged: list[SpareNeed] = []
+    merged: dict[SpareNeed, frozenset[str]] = {}
     for need in needs:
-        for index, other in enumerate(merged):
-            if other.suits(need):
-                merged[index] = replace(other, components=other.components | need.components)
-                break
-        else:
-            merged.append(need)
-    return merged
+        first = next(filter(need.suits, merged), need)
+        merged[first] = need.components.union(merged.get(first, ()))
+    return [replace(need, components=components) for need, components in merged.items()]
 
 
 def find_obstacle(need: SpareNeed, expected_bytes: int, left_bytes: int | None) -> str:

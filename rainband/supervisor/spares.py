@@ -45,14 +45,6 @@ OUTPUT_SHOWN = 300
 logger = logging.getLogger("rainband.supervisor")
 
 
-@dataclass(eq=False)
-class SpareProcess:
-    need: SpareNeed
-    files: SpareFiles
-    process: processes.WatchedProcess
-    health: SpareHealth
-
-
 @dataclass
 class SpareGroup:
     """The planned spares of one order, or the standing spares of one topology."""
@@ -63,15 +55,19 @@ class SpareGroup:
     is_standing: bool = False
     expected_bytes: int = 0  # for each spare
     unstarted: list[SpareNeed] = field(default_factory=list)
-    spares: list[SpareProcess] = field(default_factory=list)
     staging_error: str = ""
     notice: ErrorRecord | None = None
     failures: int = 0
     retry_at: float = 0.0
 
-    def describe(self) -> SpareReport:
-        ready = len([spare for spare in self.spares if spare.health.pulse])
-        return SpareReport(ready, is_loading=ready < len(self.spares) + len(self.unstarted), notice=self.notice)
+
+@dataclass(eq=False)
+class SpareProcess:
+    group: SpareGroup
+    need: SpareNeed
+    files: SpareFiles
+    process: processes.WatchedProcess
+    health: SpareHealth
 
 
 class Spares:
@@ -84,18 +80,19 @@ class Spares:
         self._host = host
         self._call = call
         self._clock = SystemClock()
+        self._spares: list[SpareProcess] = []
         self._taken: dict[int, SpareFiles] = {}  # by port
         self._sizes: dict[str, int] = {}  # measured bytes of a spare, by bundle. A worker's include its state
         self._ending: list[processes.WatchedProcess] = []
         self._stagings: dict[Path, threading.Thread] = {}
-        self._reported: dict[str, SpareReport] = {}
         self.look_at = inf  # while spares load, a look every second is not enough
         self.groups: dict[str, SpareGroup] = {}  # by the token of the order, or by topology id if they are standing
 
     def follow(self, orders: Sequence[SpareOrder]) -> None:
         """Keep the planned spares of these orders, and the standing ones of assigned topologies. End all others."""
         for key in self.groups.keys() - {order.token for order in orders} - self._disk.memory.assignments.keys():
-            self._end_group(key)
+            for spare in self._list_spares(self.groups.pop(key)):
+                self._end(spare)
         for order in orders:
             if order.token in self.groups:
                 self.groups[order.token].topology_id = order.topology_id
@@ -108,9 +105,8 @@ class Spares:
         home = self._disk.topologies / f"{STAGED}{secrets.token_hex(8)}"
         group = SpareGroup(Plan.decode(order.plan), home, order.topology_id)
         group.expected_bytes = self._sizes.get(group.plan.bundle, order.memory_bytes)
-        kept_ports = {
-            port for port, worker in self._disk.memory.workers.items() if worker.topology == order.topology_id
-        }
+        workers = self._disk.memory.workers
+        kept_ports = {port for port, worker in workers.items() if worker.topology == order.topology_id}
         group.unstarted = [need for need in self._list_needs(group.plan, future) if need.port not in kept_ports]
 
         def stage() -> None:
@@ -126,6 +122,9 @@ class Spares:
             self._stagings[home].start()
         return group
 
+    def _list_spares(self, group: SpareGroup) -> list[SpareProcess]:
+        return [spare for spare in self._spares if spare.group is group]
+
     def _list_needs(self, plan: Plan, assignment: Assignment) -> list[SpareNeed]:
         least_mb = self._config["supervisor.worker.memory.mb"]
         return [
@@ -136,34 +135,36 @@ class Spares:
 
     def keep_standing(self, settled: Iterable[str], now: float) -> None:
         """Keep spares for crashes. They start only for the `settled` topologies, whose workers here all run."""
-        assignments = self._disk.memory.assignments
         for topology_id in settled:
             plan = self._shares.plan(topology_id)
             if plan is None or plan.config.get(SPARES) != "always":
                 continue
             home = self._disk.home(topology_id)
             group = self.groups.setdefault(topology_id, SpareGroup(plan, home, topology_id, is_standing=True))
-            needs = spare_rules.merge_needs(self._list_needs(plan, assignments[topology_id]))
-            for spare in [spare for spare in group.spares if spare.need not in needs]:
-                self._end(group, spare)
-            if now >= group.retry_at:
+            needs = spare_rules.merge_needs(self._list_needs(plan, self._disk.memory.assignments[topology_id]))
+            for spare in self._list_spares(group):
+                if spare.need in needs:
+                    needs.remove(spare.need)
+                else:
+                    self._end(spare)
+            if needs and now >= group.retry_at:
                 workers = [worker for worker in self._disk.memory.workers.values() if worker.topology == topology_id]
                 sizes = (own_bytes(worker.identity.pid) for worker in workers)
                 group.expected_bytes = self._sizes.get(plan.bundle) or max(sizes, default=0)
-                group.unstarted = [need for need in needs if need not in [spare.need for spare in group.spares]]
+                group.unstarted = needs
 
     def look(self, now: float) -> None:
         """Start the spares whose code has arrived, give up those that have failed, and remove unused staged homes."""
         self._reap()
         self._stagings = {home: thread for home, thread in self._stagings.items() if thread.is_alive()}
+        for spare in list(self._spares):
+            self._check(spare, now)
         for group in self.groups.values():
-            for spare in list(group.spares):
-                self._check(group, spare, now)
             while group.unstarted and group.home not in self._stagings:
                 need = group.unstarted.pop(0)
                 if reason := group.staging_error or self._start(group, need, now):
                     self._give_notice(group, need, reason, now)
-        is_loading = any(group.describe().is_loading for group in self.groups.values())
+        is_loading = any(report.is_loading for report in self.report().values())
         self.look_at = now + LOADING_LOOK_S if is_loading else inf
         self._remove_staged()
 
@@ -177,11 +178,10 @@ class Spares:
                     path.unlink()
 
     def _start(self, group: SpareGroup, need: SpareNeed, now: float) -> str:
-        """Return why it has not started, or ''."""
+        """Start a spare. Returns why it could not start, or ''."""
         if (left_bytes := memory_left()) is not None:
-            for other in self.groups.values():
-                loading = [spare.process.pid for spare in other.spares if not spare.health.pulse]
-                left_bytes -= sum([max(0, other.expected_bytes - own_bytes(pid)) for pid in loading])
+            loading = [spare for spare in self._spares if not spare.health.pulse]
+            left_bytes -= sum(max(0, spare.group.expected_bytes - own_bytes(spare.process.pid)) for spare in loading)
         if obstacle := spare_rules.find_obstacle(need, group.expected_bytes, left_bytes):
             return obstacle
         stem = group.home / f"spare-{secrets.token_hex(4)}"
@@ -195,16 +195,16 @@ class Spares:
         except OSError as error:
             return f"it could not be started: {error}"
         health = SpareHealth(self._config["supervisor.worker.start.timeout.secs"], now)
-        group.spares.append(SpareProcess(need, files, process, health))
+        self._spares.append(SpareProcess(group, need, files, process, health))
         return ""
 
-    def _check(self, group: SpareGroup, spare: SpareProcess, now: float) -> None:
+    def _check(self, spare: SpareProcess, now: float) -> None:
         pulse = 0
         with contextlib.suppress(OSError):
             pulse = spare.files.pulse.stat().st_mtime_ns
         if spare.process.alive():
             if pulse and not spare.health.pulse:
-                bundle = group.plan.bundle
+                bundle = spare.group.plan.bundle
                 self._sizes[bundle] = max(self._sizes.get(bundle, 0), own_bytes(spare.process.pid))
             sample = processes.take_sample(spare.process.identity, 0)
             reason = spare.health.check(pulse, sample is not None and sample.stopped, memory_left(), now)
@@ -216,9 +216,12 @@ class Spares:
                 if lines := spare.files.log.read_text(errors="replace").strip().splitlines():
                     reason += f". Its last output: {as_text(lines[-1])[:OUTPUT_SHOWN]}"
         if reason:
-            self._give_notice(group, spare.need, reason, now)
-            self._end(group, spare)
-            self._reap()  # so that the memory is free when the next spare is judged
+            self._give_up(spare, reason, now)
+
+    def _give_up(self, spare: SpareProcess, reason: str, now: float) -> None:
+        self._give_notice(spare.group, spare.need, reason, now)
+        self._end(spare)
+        self._reap()  # so that its memory, ports and locks are free for the next process
 
     def _give_notice(self, group: SpareGroup, need: SpareNeed, reason: str, now: float) -> None:
         where = f"of {group.plan.name} on supervisor {self._disk.memory.supervisor}"
@@ -233,7 +236,7 @@ class Spares:
     def move_in(self, topology_id: str) -> None:
         """Make the staged home of this topology's spares its real one."""
         for group in self.groups.values():
-            if group.topology_id == topology_id and group.spares and group.home.name.startswith(STAGED):
+            if group.topology_id == topology_id and self._list_spares(group) and group.home.name.startswith(STAGED):
                 with contextlib.suppress(OSError):  # then the code is fetched as usual
                     home = group.home.rename(self._disk.home(topology_id))
                     group.home.symlink_to(home.name)
@@ -241,65 +244,57 @@ class Spares:
 
     def take(self, topology_id: str, port: int, command: list[str]) -> processes.WatchedProcess | None:
         """Make a spare the worker that `command` would start. Returns None if there is no suitable one."""
-        groups = [group for group in self.groups.values() if group.home.name == topology_id]
-        if not groups or (assignment := self._disk.memory.assignments.get(topology_id)) is None:
+        spares = [spare for spare in self._spares if spare.group.home.name == topology_id]
+        if not spares or (assignment := self._disk.memory.assignments.get(topology_id)) is None:
             return None
         now = self._clock.now()
-        needs = {need.port: need for need in self._list_needs(groups[0].plan, assignment)}
-        spares = [(group, spare) for group in groups for spare in group.spares]
-        suitable = [pair for pair in spares if port in needs and pair[1].need.suits(needs[port])]
-        suitable.sort(key=lambda pair: (pair[0].is_standing, len(pair[1].need.components ^ needs[port].components)))
-        for group, spare in suitable:
-            self._check(group, spare, now)
-            if spare in group.spares and spare.health.pulse and self._promote(spare, port, command):
-                group.spares.remove(spare)
-                group.failures = 0
-                return spare.process
+        needs = {need.port: need for need in self._list_needs(spares[0].group.plan, assignment)}
+        suitable = [spare for spare in spares if port in needs and spare.need.suits(needs[port])]
+        suitable.sort(key=lambda spare: (spare.group.is_standing, len(spare.need.components ^ needs[port].components)))
+        for spare in suitable:
+            self._check(spare, now)
+            if spare in self._spares and spare.health.pulse:
+                with contextlib.suppress(OSError):
+                    return self._promote(spare, port, command)
         # These could take a port or a lock from the process that starts instead.
-        for group, spare in [(group, spare) for group, spare in spares if spare in group.spares]:
-            if not spare.health.pulse or not any(map(spare.need.suits, needs.values())):
-                reason = "the placement has changed" if spare.health.pulse else "it was still importing"
-                self._give_notice(group, spare.need, reason, now)
-                self._end(group, spare)
+        for spare in set(spares).intersection(self._spares):
+            if not spare.health.pulse:
+                self._give_up(spare, "it was still importing", now)
+            elif not any(map(spare.need.suits, needs.values())):
+                self._give_up(spare, "the placement has changed", now)
         return None
 
-    def _promote(self, spare: SpareProcess, port: int, command: list[str]) -> bool:
-        try:
-            if port in self._taken:
-                self._taken.pop(port).remove()
-            spare.files.command.write_bytes(msgspec.json.encode(command))
-            spare.process.give_order(sets_free=True)
-        except OSError:
-            return False
+    def _promote(self, spare: SpareProcess, port: int, command: list[str]) -> processes.WatchedProcess:
+        if port in self._taken:
+            self._taken.pop(port).remove()
+        spare.files.command.write_bytes(msgspec.json.encode(command))
+        spare.process.give_order(sets_free=True)
+        self._spares.remove(spare)
         self._taken[port] = spare.files
-        return True
+        spare.group.failures = 0
+        return spare.process
 
     def list_homes(self) -> list[str]:
         return [group.home.name for group in self.groups.values()]
 
-    def has_news(self) -> bool:
-        return self._reported != {key: group.describe() for key, group in self.groups.items()}
-
     def report(self) -> dict[str, SpareReport]:
-        self._reported = {key: group.describe() for key, group in self.groups.items()}
-        return self._reported
+        reports = {}
+        for key, group in self.groups.items():
+            loaded = [bool(spare.health.pulse) for spare in self._list_spares(group)]
+            reports[key] = SpareReport(sum(loaded), bool(group.unstarted) or not all(loaded), group.notice)
+        return reports
 
     def close(self) -> None:
-        for key in list(self.groups):
-            self._end_group(key)
+        for spare in list(self._spares):
+            self._end(spare)
         self._reap()
 
     def _reap(self) -> None:
         while self._ending:
             self._ending.pop().end()
 
-    def _end_group(self, key: str) -> None:
-        group = self.groups.pop(key)
-        for spare in list(group.spares):
-            self._end(group, spare)
-
-    def _end(self, group: SpareGroup, spare: SpareProcess) -> None:
-        group.spares.remove(spare)
+    def _end(self, spare: SpareProcess) -> None:
+        self._spares.remove(spare)
         spare.process.kill()
         self._ending.append(spare.process)  # freeing a large model takes a while, which a pause must not wait for
         spare.files.remove()

@@ -6,7 +6,6 @@ so nothing is stored. After a change of leader, workers may start without them.
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Mapping, Set
 from dataclasses import dataclass, field
 
@@ -25,7 +24,6 @@ from rainband.topology.plan import Plan
 ABANDONED_S = 10.0  # without a request of the client, outside the pause
 UNANSWERED_S = 5.0  # a supervisor of an earlier release ignores the order
 SLOW_IMPORT_S = 3.0
-OUSTED_KEPT = 100
 
 
 def wants_spares(plan: Plan) -> bool:
@@ -59,20 +57,21 @@ class Preparations:
         self._topologies = topologies
         self._launch_s = launch_s
         self._by_name: dict[str, Preparation] = {}
-        self._ousted: deque[str] = deque(maxlen=OUSTED_KEPT)  # or two clients would keep ending each other's spares
-        self._rebalances = 0
 
     def begin_deploy(self, request: CheckLoad, new: TopologyEntry, hosts: Set[str], now: float) -> None:
         """Record the first load check of a deploy. If state will follow, the process on one of the `hosts` stays."""
         old = self._topologies.capacity.named(new.name)
-        if old is None or request.token in self._ousted:
+        if old is None:
             return
-        if new.name not in self._by_name or self._by_name[new.name].token != request.token:
-            self.oust(new.name)
-            self._by_name[new.name] = Preparation(request.token, old.topology_id, new, now)
-        self.renew(new.name, now)
+        preparation = self._by_name.get(new.name)
+        if preparation is None or preparation.token != request.token:
+            if preparation and old.phase is not Phase.RUNNING:
+                return  # a handover is under way, and needs its processes
+            self.end(new.name)
+            preparation = self._by_name[new.name] = Preparation(request.token, old.topology_id, new, now)
+        preparation.asked_at = now
         if request.stays and old.plan.has_state:
-            self._by_name[new.name].check_host = min(hosts, default="")
+            preparation.check_host = min(hosts, default="")
 
     def find_check_host(self, name: str) -> set[str]:
         """Return the supervisor whose process waits to check the state of this topology, if there is one."""
@@ -86,7 +85,7 @@ class Preparations:
             self._by_name[name].asked_at = now
 
     def is_deploy_ready(self, request: StartSpares, now: float) -> bool:
-        """Order the spares of a deploy. Returns whether they have loaded, as far as they will."""
+        """Order the spares of a deploy. Returns whether each has loaded or failed."""
         self.advance(now)
         preparation = self._by_name.get(request.name)
         if preparation is None or preparation.token != request.token:
@@ -95,12 +94,11 @@ class Preparations:
         return self._is_ready(preparation, request.renamed, now)
 
     def is_rebalance_ready(self, old: TopologyEntry, new: TopologyEntry, now: float) -> bool:
-        """Order the spares of a rebalance. Returns whether they have loaded, as far as they will."""
+        """Order the spares of a rebalance. Returns whether each has loaded or failed."""
         if not wants_spares(new.plan):
             return True
         if old.name not in self._by_name:
-            self._rebalances += 1
-            token = f"rebalance:{self._topologies.epoch}:{self._rebalances}"
+            token = f"rebalance:{self._topologies.epoch}:{old.name}:{now}"
             new_id = old.topology_id if new.topology_id == old.topology_id else ""
             self._by_name[old.name] = Preparation(token, old.topology_id, new, now, is_rebalance=True, new_id=new_id)
         preparation = self._by_name[old.name]
@@ -129,15 +127,14 @@ class Preparations:
             preparation.memory_bytes = max([beat.rss_bytes for beat in beats], default=0)
         topologies.to_notify |= preparation.spare_hosts
 
-    def oust(self, name: str) -> None:
-        """End what waits for an earlier deploy or rebalance of this topology."""
+    def end(self, name: str) -> None:
+        """End what waits for the deploy or rebalance of this topology."""
         if (preparation := self._by_name.pop(name, None)) is not None:
-            self._ousted.append(preparation.token)
             self._topologies.to_notify |= preparation.spare_hosts
 
     def abandon(self, token: str) -> None:
         for name in [name for name, preparation in self._by_name.items() if preparation.token == token]:
-            self.oust(name)
+            self.end(name)
 
     def advance(self, now: float) -> None:
         """Follow handovers, and forget what is finished or abandoned."""
@@ -146,8 +143,7 @@ class Preparations:
             if entry and not preparation.new_id and entry.topology_id != preparation.old_id:
                 self._follow_handover(preparation, entry, now)
             if entry is None or self._is_over(preparation, entry, now):
-                del self._by_name[name]
-                self._topologies.to_notify |= preparation.spare_hosts
+                self.end(name)
 
     def _follow_handover(self, preparation: Preparation, entry: TopologyEntry, now: float) -> None:
         if entry.plan != preparation.new.plan:  # another deploy was faster
@@ -174,7 +170,7 @@ class Preparations:
         return preparation.is_rebalance or now >= preparation.asked_at + ABANDONED_S
 
     def hear(self, beat: SupervisorHeartbeat) -> None:
-        """Take what a supervisor has measured, how far its spares are, and why some are missing."""
+        """Record a supervisor's measurements, the progress of its spares, and its notices."""
         owners = {}
         for preparation in self._by_name.values():
             owners[preparation.token] = preparation.new_id

@@ -72,7 +72,7 @@ class Transitions:
             status, _ = known.entry.step(TopologyEvent.COPY)
             self._write(known, entry.with_row(status=status, remaining_s=PLACE_AGAIN_S, pause_s=wait_s), *also)
             self._copies.forget(entry.topology_id)
-            self._preparations.oust(entry.name)
+            self._preparations.end(entry.name)
             known.due = now
         else:
             self._pause(known, entry.with_row(status=status), wait_s, now, *also)

@@ -16,10 +16,10 @@ from typing import BinaryIO
 
 import msgspec
 
-from rainband.errors import Refused
-from rainband.host.directories import SpareFiles, read_plan
+from rainband.host.directories import PLAN, SpareFiles
 from rainband.logs.lines import Origin
 from rainband.packaging.imports import import_set_up_modules
+from rainband.topology.plan import Plan
 from rainband.worker.process.arguments import WorkerArguments
 from rainband.worker.process.code import enter_code, new_instance
 from rainband.worker.process.logfile import CHECK_S, capture_output
@@ -37,8 +37,7 @@ class Spare:
         self._files = SpareFiles(stem)
         self._orders = listen_for_orders(once=True)
         home = stem.parent
-        if (plan := read_plan(home)) is None:
-            raise Refused(f"{home} is not the home of a topology")
+        plan = Plan.decode((home / PLAN).read_bytes())
         importing = None
         self.log = capture_output(self._files.log)
         # The worker replaces this.

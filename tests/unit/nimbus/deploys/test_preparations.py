@@ -97,10 +97,16 @@ def test_spares_end_with_their_deploy(scene, order):
 
 
 def test_the_later_of_two_deploys_gets_the_spares(scene):
+    scene.check("later")
     for token in ("later", "t"):
-        scene.check(token)
         scene.has_spares(token)
     assert [order.token for order in scene.hear().spare_orders] == ["later"]
+
+
+def test_a_second_deploy_leaves_the_spares_of_a_handover_alone(scene):
+    scene.submit(wait_s=300)
+    scene.ask(CheckLoad("later", scene.plan, begins_deploy=True))
+    assert [order.token for order in scene.hear(beat(scene.old_id, pending=9)).spare_orders] == ["t"]
 
 
 def test_a_notice_reaches_the_new_version(scene):
