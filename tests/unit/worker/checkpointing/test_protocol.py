@@ -125,3 +125,11 @@ def test_each_checkpoint_that_times_out_gives_the_next_more_time(keeper):
     checkpoints.confirm(checkpoints.number, checkpoints.began_at)
     checkpoints.take_snapshot(checkpoints.number + 1, checkpoints.began_at)
     assert checkpoints.give_up_s == GIVE_UP_S
+
+
+def test_an_overtaken_short_message_does_not_set_the_pace(keeper):
+    checkpoints = keeper.checkpoints
+    checkpoints.pace.is_allowed = True
+    for pace_s in 0.2, 0.1:
+        keeper.confirm_paced(PacedCheckpoint(checkpoints.assignment.generation, checkpoints.number, pace_s), NOW)
+    assert checkpoints.pace.granted_s == 0.2

@@ -111,3 +111,22 @@ def test_finished_calls_take_no_memory_though_nobody_asks_for_the_position() -> 
         kept.end()
         kept.acked(number)
     assert len(kept.segments) <= 1
+
+
+def test_a_new_generation_counts_only_the_replays_of_rows_that_had_failed():
+    kept = book()
+    for name in "failed", "lost", "covered":
+        kept.emitted(name, (1,), "default")
+    kept.failed("failed", 0.0, 0.0)
+    kept.repeat(["lost"], 0.0)
+    assert [(name, row.retries) for name, row in iter(lambda: kept.due(9.0), None)] == [("failed", 1), ("lost", 0)]
+
+
+def test_a_refused_row_holds_back_the_position_until_its_letter_is_acked():
+    kept = book()
+    kept.begin(7)
+    letter, _ = kept.refused("a", (1,), "default", "too large")
+    kept.end()
+    assert kept.lowest_position() == (True, 7)
+    kept.acked(letter)
+    assert kept.lowest_position() == (False, None)
