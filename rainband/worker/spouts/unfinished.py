@@ -94,6 +94,7 @@ class UnfinishedRows:
         self.order = 0
         self.segments: deque[PositionSegment] = deque()
         self.current: PositionSegment | None = None
+        self.last_settled: PositionSegment | None = None  # of the row that was removed last
         self.replayed = 0
 
     def begin(self, position: object) -> PositionSegment:
@@ -144,6 +145,7 @@ class UnfinishedRows:
         row = self.rows.pop(message_id, None)
         if row is not None and row.segment is not None:
             row.segment.open -= 1
+            self.last_settled = row.segment
 
     def room(self) -> int:
         """How many more rows the spout may read. If none waits for a retry, only the pending limit applies."""
