@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from rainband.topology.components import Spout, can_seek, overrides
+from rainband.topology.components import Spout, StatefulBolt, can_seek, operator_of, overrides
+from rainband.topology.declared import Declaration
 from rainband.topology.plan import Plan
 
 SPOUT_ACK = "topology.spout.ack"
@@ -30,6 +31,21 @@ def acks_when_processed(plan: Plan, name: str, spout: object) -> bool:
     """Whether the setting applies. A spout that can seek and has no `ack` or `fail` would only lose exactly-once."""
     needs_verdicts = overrides(spout, "ack") or overrides(spout, "fail") or not can_seek(spout)
     return needs_verdicts and name in spouts_awaiting_processing(plan)
+
+
+def early_ack_warnings(declaration: Declaration, plan: Plan, spout: str) -> Iterator[str]:
+    """Name the bolts, other than windows and joins, that buffer the spout's rows as state before they execute them."""
+    reached = {spout, *plan.downstream(spout)}
+    for declared in declaration.components:
+        bolt = declared.snapshot.original
+        inputs = plan.components[declared.id].inputs
+        sorts = isinstance(bolt, StatefulBolt) and bolt.in_order and operator_of(bolt) is None
+        gets_rows = any(source.component in reached and not source.is_side for source in inputs)
+        if gets_rows and (sorts or any(source.is_side for source in inputs)):
+            yield (
+                f"ack() does not wait for rows that '{declared.id}' buffers for "
+                f"{'in_order' if sorts else 'its side input'}. Read what ack() removes in an earlier bolt"
+            )
 
 
 def ack_warnings(plan: Plan, name: str, component: object, defines_ack: bool) -> Iterator[str]:

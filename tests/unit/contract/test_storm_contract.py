@@ -3,6 +3,7 @@
 tests/integration/test_storm_contract.py runs the same classes on real workers.
 """
 
+import asyncio
 from collections import namedtuple
 
 import pytest
@@ -15,7 +16,7 @@ from rainband.errors import InvalidTopology
 from rainband.sources import IterableSpout
 from rainband.storm.streamparse import components as streamparse
 from rainband.storm.streamparse.tasks import StreamparseSpout
-from rainband.streams import StreamBuilder
+from rainband.streams import Latest, StreamBuilder
 
 ROWS = list(range(Spool.total))
 BAD = 9
@@ -236,6 +237,26 @@ def test_no_ack_is_early_or_lost_in_a_handover(cluster, journal, spout, change, 
         assert journal.rows("ack") == journal.rows("store") == ROWS
 
 
+class SlowAck(SeekingSpool):
+    async def ack(self, message_id):
+        await asyncio.sleep(3)
+        super().ack(message_id)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("victim", "emits"), [("spool", 2), ("work", 1)])
+def test_the_position_passes_a_row_once_its_ack_has_returned(submit, cluster, journal, victim, emits):
+    submit("state", "processed", spout=SlowAck, workers=3)
+    cluster.advance(3.5)
+    assert journal.rows("ack") == []
+    cluster.kill_worker(victim)
+    cluster.advance(10)
+    assert journal.rows("ack") == ROWS
+    cluster.kill_worker("spool")
+    cluster.advance(4)
+    assert journal.rows("emit") == sorted(ROWS * emits)
+
+
 class SetAside(Work):
     def execute(self, tup):
         if tup["row"] == BAD:
@@ -379,6 +400,34 @@ def test_a_spout_with_ack_is_warned_until_it_chooses(journal, kind):
 )
 def test_only_an_ack_of_the_user_is_warned_about(journal, make_spout, count):
     assert len(ack_warnings(chain(make_spout(), Work(journal), Store(journal), ack=None))) == count
+
+
+def early_ack_warnings(topology):
+    return [warning for warning in topology.warnings if "early-ack" in warning]
+
+
+class Sorted(Keep):
+    in_order = True
+    lateness_s = 5
+
+
+def test_an_ack_before_an_in_order_bolt_is_warned_about(journal):
+    def find_warnings(last, ack="processed", **attributes):
+        return early_ack_warnings(chain(Spool(journal, **attributes), Work(journal), last, ack=ack))
+
+    [warning] = find_warnings(Sorted(journal))
+    assert "'last' buffers for in_order" in warning
+    assert find_warnings(Sorted(journal), ignore_warnings=["early-ack"]) == []
+    assert find_warnings(Sorted(journal), ack="saved") == find_warnings(Keep(journal)) == find_warnings(Hourly()) == []
+
+
+def test_an_ack_before_a_side_input_arrives_is_warned_about(journal):
+    builder = StreamBuilder("scores", {"topology.spout.ack": "processed"})
+    model = Latest(builder.source(Spool(journal), name="models"))
+    builder.source(Spool(journal), name="images").map(lambda image, model: 1, side=model).print()
+    [warning] = early_ack_warnings(builder.create_topology())
+    assert warning.startswith("spout 'images'")
+    assert "its side input" in warning
 
 
 def test_a_choice_without_effect_is_pointed_out(journal):
