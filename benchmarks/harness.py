@@ -47,7 +47,7 @@ class Wish:
     @property
     def config(self) -> dict[str, object]:
         """Settings of the topology."""
-        found: dict[str, object] = {"topology.workers": self.workers}
+        found: dict[str, object] = {"topology.workers": self.workers, "topology.spout.ack": "saved"}
         return found if self.acking else found | {"topology.acker.executors": 0}
 
     @property
