@@ -22,7 +22,6 @@ JVM_WARM_UP_S = 20.0  # for each of Storm's workers, since they share the cores
 BENCHES = {"each": "word-count", "combined": "word-count-combined"}
 # `python -m benchmarks.peers.storm --search` finds the best limits for a machine.
 STORM_PENDING = {"word-count": 4000, "word-count-combined": 16_000}
-STORM_PROFILES = {1: "best", 2: "best"}  # by the number of workers
 
 
 def compare(rounds: int, acking: bool = True, only: str = "", seconds: float | None = None) -> Result:
@@ -55,8 +54,7 @@ def compare(rounds: int, acking: bool = True, only: str = "", seconds: float | N
 
 
 def choose_storm_settings(bench: str, workers: int, acking: bool) -> dict[str, object]:
-    profile = STORM_PROFILES[workers]
-    settings = storm.settings_of(bench, workers=workers, acking=acking, profile=profile, pending=STORM_PENDING[bench])
+    settings = storm.settings_of(bench, workers=workers, acking=acking, profile="best", pending=STORM_PENDING[bench])
     return settings | {"topology.message.timeout.secs": SUSPENDED_S_MAX}
 
 
