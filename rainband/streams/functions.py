@@ -93,17 +93,6 @@ def signature_of(function: Any) -> inspect.Signature:
         return inspect.Signature()
 
 
-def takes_one_argument(function: Any) -> bool:
-    """Whether it can be called with one argument, as far as its signature shows."""
-    try:
-        inspect.signature(function).bind(None)
-    except TypeError:
-        return False
-    except (ValueError, NameError):  # it has no signature
-        pass
-    return True
-
-
 def resolved(annotation: Any, function: Any) -> Any:
     """The type that an annotation names. It stays text if the name exists only for type checkers."""
     if not isinstance(annotation, str):

@@ -74,7 +74,7 @@ def problems_of(component: Component) -> list[str]:
     found += _missing(component)
     for name in callbacks:
         found += _problems_of_callback(component, name)
-    found += _problems_of_settings(component, callbacks)
+    found += _problems_of_settings(component)
     if isinstance(component, components.Bolt):
         has_async_hook = any(map(inspect.iscoroutinefunction, failure_hooks(component)))
         if has_async_hook and not (is_async(component) or awaits(component)):
@@ -181,7 +181,7 @@ def _can_be_called(component: Component, name: str) -> bool:
     return True
 
 
-def _problems_of_settings(component: Component, callbacks: list[str]) -> Iterator[str]:
+def _problems_of_settings(component: Component) -> Iterator[str]:
     if not isinstance(component.blocking, bool):
         yield f"blocking is {component.blocking!r:.40}: write True or False"
     if isinstance(component, components.MailboxBolt) and (component.blocking or is_async(component)):
