@@ -81,11 +81,11 @@ def roll_back(
         document["last_error"] = error_text
         what += f". Its last error: {error_text}" * (error_text not in why)
     if before is None:
-        return RainbandError(what, f"There is no earlier version. To stop it: rainband kill {name}"), {**document}
+        return RainbandError(what, f"There is no earlier version. To stop it: rainband kill {name}"), document
     try:
         version, with_state = undo(running, before, renamed, has_dropped=has_dropped)
     except RainbandError as error:
-        return RainbandError(f"{what}. The rollback also failed: {error.message}", error.fix), {**document}
+        return RainbandError(f"{what}. The rollback also failed: {error.message}", error.fix), document
     state = "its earlier state, so sinks repeat their results since then" if with_state else "the current state"
     fix = f"It was rolled back to version {version.number}, with {state}"
     if not with_state:

@@ -133,23 +133,30 @@ def blame_deploy(findings: Sequence[Finding], now: Statistics, lately: Lately, h
         errors = [error for error in unnamed if may_cause(error, finding, now, has_state)]
         if finding.rows:  # it is about the last minute, and an error that has stopped does not explain that
             errors = [error for error in errors if error.at > lately.wall - RETRIES_S]
-        if lately.deploy is None or not errors or (not errors[0].code and named):
+        if lately.deploy and errors and (errors[0].code or not named):
+            named += errors
+            unnamed = [error for error in unnamed if error not in errors]
+            yield with_rollback(finding, errors[0], lately.deploy, now)
+        elif lately.deploy and finding.kind == "dead_letters" and finding.component in lately.silent_failures:
+            yield with_rollback(finding, None, lately.deploy, now)
+        else:
             yield with_window_repair(finding, now)
-            continue
-        named += errors
-        unnamed = [error for error in unnamed if error not in errors]
-        yield with_rollback(finding, errors[0], lately.deploy, now)
 
 
-def with_rollback(finding: Finding, error: ErrorRecord, deploy: Deploy, now: Statistics) -> Finding:
-    """Name the new error. The rollback replaces the advice on retries, unless a service may really be down."""
+def describe_new_error(error: ErrorRecord, finding: Finding, now: Statistics) -> str:
     where = f" in `{error.component}`" if error.component in now.components.keys() - {finding.component} else ""
     message = error.error.partition("\n")[0][:ERROR_CHARACTERS_MAX].replace("`", "'")
     named = "" if message in finding.text else f": {message}"
-    text = sentence(f"{finding.text} This error{where} began with the last deploy{named}")
+    return f"This error{where} began with the last deploy{named}"
+
+
+def with_rollback(finding: Finding, error: ErrorRecord | None, deploy: Deploy, now: Statistics) -> Finding:
+    """Blame the deploy. The rollback replaces the advice on retries, unless a service may really be down."""
+    blame = describe_new_error(error, finding, now) if error else "This began with the last deploy"
+    may_be_outage = error is not None and error.code == SERVICE
     hint = finding.hint or see("errors", now.name)
     doubt = ""
-    if error.code == SERVICE:
+    if may_be_outage:
         doubt = hint.advice
     elif 0 < finding.rows < MANY_ROWS:  # the previous version may never have met such a row
         doubt = "So few rows may be bad by chance."
@@ -161,13 +168,13 @@ def with_rollback(finding: Finding, error: ErrorRecord, deploy: Deploy, now: Sta
         with_state = deploy.needs_old_state
         command = f"rainband rollback {now.name}" + (f" --with-state --to {deploy.rollback_to}" if with_state else "")
         advice = f"Deploy a fix, or undo the deploy ({command})."
-        if doubt or error.code == SERVICE:
+        if doubt or may_be_outage:
             advice = f"{doubt} If the deploy is the cause, undo it ({command})."
         if repair is not None and not repair.rollback_to and is_about_replays(finding, now):
             advice += f" {repair.advice}"
         finding = msgspec.structs.replace(finding, rollback_to=deploy.rollback_to, rollback_with_state=with_state)
     hint = msgspec.structs.replace(hint, advice=advice.strip())
-    return msgspec.structs.replace(finding, text=text, cure=text_of(hint), hint=hint)
+    return msgspec.structs.replace(finding, text=sentence(f"{finding.text} {blame}"), cure=text_of(hint), hint=hint)
 
 
 def with_window_repair(finding: Finding, now: Statistics) -> Finding:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict, deque
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from rainband.metrics.new_errors import Deploy
@@ -83,6 +83,7 @@ class Lately:
     deploy: Deploy | None = None
     new_errors: Sequence[ErrorRecord] = ()
     wall: float = 0.0
+    silent_failures: Collection[str] = ()  # components whose dead letters began with the deploy, without an error
 
     def of(self, component: str) -> Trend:
         return self.trends.get(component) or Trend()

@@ -77,6 +77,10 @@ def _walk(nodes: list[Any]) -> Iterator[Any]:
             yield from _walk(list(ast.iter_child_nodes(node)))
 
 
+def _is_built_in(kind: type) -> bool:
+    return kind.__module__.startswith("rainband.")
+
+
 def _trace(node: ast.AST, names: dict[str, Any], assigned: dict[str, str]) -> str:
     """Return the origin of an expression, given the module's `names` and the origins `assigned` to variables."""
     match node:
@@ -86,20 +90,16 @@ def _trace(node: ast.AST, names: dict[str, Any], assigned: dict[str, str]) -> st
             return f"{_trace(function, names, assigned)}()"
         case ast.Subscript(value=value) | ast.BinOp(left=value) | ast.keyword(value=value):
             return _trace(value, names, assigned)
-        case ast.Name(id=name) if type(names.get(name)).__module__.startswith("rainband.") and not callable(
-            names[name]
-        ):
-            return "component" if callable(names[name]) else "rainband()"
+        case ast.Name(id=name) if _is_built_in(type(names.get(name))) and not callable(names[name]):
+            return "rainband()"
         case ast.Name(id=name) if name in assigned:
             return assigned[name]
         case ast.Name(id=name):
             named = names.get(name, vars(builtins).get(name))
             if isinstance(named, ModuleType):
                 return named.__name__
-            are_ours = (
-                [base.__module__.startswith("rainband.") for base in named.__mro__] if inspect.isclass(named) else []
-            )
-            if are_ours and not are_ours[0] and (any(are_ours) or is_dataclass(named)):
+            bases = named.__mro__ if inspect.isclass(named) and not _is_built_in(named) else ()
+            if any(_is_built_in(base) or is_dataclass(base) for base in bases):
                 return "component"
             return f"{getattr(named, '__module__', '')}.{getattr(named, '__name__', '')}" if callable(named) else ""
     return "literal" if isinstance(node, LITERALS) else ""

@@ -17,6 +17,22 @@ from rainband.records.tallies import Tally
 from rainband.topology.plan import Plan
 
 
+def find_silent_failures(
+    entry: TopologyEntry, errors: Sequence[ErrorRecord], tallies: Mapping[str, Tally], uptime_s: float
+) -> set[str]:
+    """Return the components that began with the last deploy to dead-letter rows without raising, as SQL does."""
+    deploy = entry.row.deploy
+    has_replays = any(tally.letters_replayed for tally in tallies.values())
+    if deploy is None or not deploy.rollback_to or uptime_s > BLAME_S or has_replays:
+        return set()
+    had_letters = {name for name, count in deploy.letters_before.items() if count}
+    had_letters |= {name for name, tally in entry.row.tallies.items() if tally.dead_letters}
+    suspects = {name for name, tally in tallies.items() if tally.dead_letters >= MANY_ROWS}
+    if had_letters - entry.plan.components.keys():  # a new component may be one of those under another name
+        suspects &= set(deploy.kept_components)
+    return suspects - had_letters - {error.component for error in errors if error.count}
+
+
 def find_blame(
     entry: TopologyEntry, errors: Sequence[ErrorRecord], tallies: Mapping[str, Tally], uptime_s: float
 ) -> Blame | None:
@@ -36,11 +52,7 @@ def find_blame(
         for error in errors
         if letters.get(error.component, 0) > 0 and (error.is_new or blamed_before & set(fingerprints_of(error)))
     ]
-    # SQL dead-letters rows without raising. That counts as new if the component had no dead letters before.
-    silent: set[str] = set()
-    if deploy.rollback_to and uptime_s <= BLAME_S and not any(tally.letters_replayed for tally in tallies.values()):
-        silent = {name for name, count in letters.items() if count >= MANY_ROWS and not deploy.letters_before.get(name)}
-        silent -= {error.component for error in errors if error.count}
+    silent = find_silent_failures(entry, errors, tallies, uptime_s) & letters.keys()
     if not blamed and not silent:
         return earlier
     rows = sum([letters[name] for name in silent | {error.component for error in blamed}])

@@ -149,7 +149,7 @@ class Queries:
         unsaved = [*self._backups.findings(entry, now, wall), *self._manifests.findings(entry), *suspect_tables(entry)]
         unsaved += shared_addresses(known, self._registry)
         unsaved += [*broken_links(known, now), *avoided_hosts(self._registry, entry.name, now)]
-        lately = known.statistics.lately(now, wall, entry.row)
+        lately = known.statistics.lately(now, wall, entry)
         return with_health(statistics, lately, entry.plan.has_state, overdue_s, error, terms, unsaved)
 
     def _write_error(self, known: KnownTopology) -> str:

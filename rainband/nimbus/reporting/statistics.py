@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Set
+from dataclasses import replace
 from math import inf
 
 import msgspec
@@ -15,7 +16,7 @@ from rainband.metrics.sums import lasting, plus, without_histograms
 from rainband.metrics.terms import FindRefusal
 from rainband.metrics.trends import LATELY_S, Lately, trends_of
 from rainband.nimbus.deploys.rescaling import renumbered
-from rainband.nimbus.deploys.window_repair import advise_repair, find_blame
+from rainband.nimbus.deploys.window_repair import advise_repair, find_blame, find_silent_failures
 from rainband.nimbus.entries import TopologyEntry, TopologyRow
 from rainband.nimbus.reporting.plan_traits import acked_when, terms_of
 from rainband.nimbus.reporting.rates import Rates
@@ -163,19 +164,18 @@ class TopologyStatistics:
         beats = [heard.beat for heard in self.reports.newest.values() if heard.beat.generation == assignment.generation]
         return summed([assignment.tallies, *[tallies_of(beat.tasks) for beat in beats]])
 
-    def lately(self, now: float, wall: float = 0.0, row: TopologyRow | None = None) -> Lately:
-        """The recent past. With the topology's `row`, it includes the errors that began with the last deploy."""
+    def lately(self, now: float, wall: float = 0.0, entry: TopologyEntry | None = None) -> Lately:
+        """The recent past. With the topology's `entry`, it includes the errors that began with the last deploy."""
         trends = trends_of(heard.recent.trends for heard in self.reports.newest.values() if heard.present)
         before = self._given_up_before if now < self._forget_at else {}
-        return Lately(
-            trends,
-            self.reports.crash_loop.in_a_row(now, self.reports.newest),
-            self.reports.crash_loop.lost(now),
-            before,
-            row.deploy if row else None,
-            [error for error in self.errors(row) if error.is_new] if row and row.deploy else (),
-            wall,
-        )
+        crashes = self.reports.crash_loop
+        lately = Lately(trends, crashes.in_a_row(now, self.reports.newest), crashes.lost(now), before, wall=wall)
+        if entry is None or (deploy := entry.row.deploy) is None:
+            return lately
+        errors = self.errors(entry.row)
+        new_errors = [error for error in errors if error.is_new]
+        silent = find_silent_failures(entry, errors, self.tallies(entry), uptime_s=wall - deploy.at)
+        return replace(lately, deploy=deploy, new_errors=new_errors, silent_failures=silent)
 
     def _totals(self) -> dict[int, TaskCount]:
         totals = dict(self.reports.retired_totals.tasks)

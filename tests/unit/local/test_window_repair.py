@@ -11,7 +11,7 @@ from rainband import Bolt, LocalCluster, ReliableSpout, Sink, State, TopologyBui
 from rainband.cli.dead_letters import replay_letters
 from rainband.cli.deploy_checks import point_to_rollback
 from rainband.metrics.new_errors import Blame, Deploy
-from rainband.nimbus.deploys.window_repair import advise_repair, find_blame
+from rainband.nimbus.deploys.window_repair import advise_repair, find_blame, find_silent_failures
 from rainband.records.tallies import Tally
 from rainband.sinks import PrintSink
 
@@ -222,7 +222,7 @@ def test_no_rollback_is_advised_if_it_cannot_help(old, new, kept, reason):
 )
 def test_only_new_errors_with_new_dead_letters_above_a_window_are_blamed(component, is_new, total, is_blamed):
     deploy = Deploy(0.0, rollback_to=1, letters_before={component: 5})
-    entry = SimpleNamespace(plan=ads().plan, row=SimpleNamespace(version=2, deploy=deploy))
+    entry = SimpleNamespace(plan=ads().plan, row=SimpleNamespace(version=2, deploy=deploy, tallies={}))
     error = SimpleNamespace(component=component, is_new=is_new, error="KeyError", cause="", count=1)
     assert bool(find_blame(entry, [error], {component: Tally(dead_letters=total)}, 5.0)) == is_blamed
 
@@ -239,8 +239,15 @@ def test_only_new_errors_with_new_dead_letters_above_a_window_are_blamed(compone
 )
 def test_dead_letters_without_an_error_are_blamed_if_they_begin_with_the_deploy(before, tally, uptime_s, is_blamed):
     deploy = Deploy(0.0, rollback_to=1, letters_before={"parse": before})
-    entry = SimpleNamespace(plan=ads().plan, row=SimpleNamespace(version=2, deploy=deploy))
+    entry = SimpleNamespace(plan=ads().plan, row=SimpleNamespace(version=2, deploy=deploy, tallies={}))
     assert bool(find_blame(entry, [], {"parse": tally}, uptime_s)) == is_blamed
+
+
+@pytest.mark.parametrize(("earlier", "blamed"), [("views", {"parse"}), ("parse", set()), ("old_name", set())])
+def test_dead_letters_are_not_new_after_a_rename_or_in_a_job_without_state(earlier, blamed):
+    row = SimpleNamespace(deploy=Deploy(0.0, rollback_to=1), tallies={earlier: Tally(dead_letters=1)})
+    entry = SimpleNamespace(plan=ads().plan, row=row)
+    assert find_silent_failures(entry, [], {"parse": Tally(dead_letters=10)}, 5.0) == blamed
 
 
 @pytest.mark.parametrize("starts_over", [False, True])
