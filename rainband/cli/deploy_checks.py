@@ -16,7 +16,6 @@ if TYPE_CHECKING:
     from rainband.client.review import Review
     from rainband.client.running import Running
     from rainband.records.health import Finding
-    from rainband.records.statistics import Statistics
     from rainband.topology.plan import Plan
 
 
@@ -96,16 +95,17 @@ def roll_back(
 
 
 def report_passed(
-    now: Statistics, blamed: list[Finding], seconds: float, report: Callable[[str], None]
+    running: Running, blamed: list[Finding], seconds: float, report: Callable[[str], None]
 ) -> dict[str, object]:
     """Give the verdict on a version that has not failed. `blamed` comes from `watch`. Returns the fields for --json."""
-    from rainband.client.verification import count_rows, idle_bolts, worst_blame
+    from rainband.client.verification import count_blamed_rows, idle_bolts, worst_blame
     from rainband.metrics.trends import MANY_ROWS
 
+    now = running.statistics()
     blamed = worst_blame(now, blamed)
     subjects = {(finding.kind, finding.component) for finding in blamed}
     findings = blamed + [other for other in now.health.findings if (other.kind, other.component) not in subjects]
-    rows = count_rows(blamed)
+    rows = count_blamed_rows(blamed, now, running.errors())
     idle = idle_bolts(now)
     ran = f"it has run for {seconds:g} s without failing"
     is_verified = False

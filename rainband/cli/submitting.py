@@ -298,7 +298,7 @@ class Deploy:
             problem, fields = roll_back(running, failure, old_plan, renamed, has_dropped)
             self.document |= fields
             return print_error(problem, options.as_json)
-        self.document |= report_passed(running.statistics(), blamed, options.verify_s, self.output.report)
+        self.document |= report_passed(running, blamed, options.verify_s, self.output.report)
         return NotReached.exit_code if options.verify_strict and not self.document["verified"] else 0
 
 

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 
 from rainband.client.running import Running
 from rainband.client.savepoints import Adjustments
 from rainband.errors import NotReached, Refused
 from rainband.records.deploys import Version
 from rainband.records.health import Finding, Verdict
+from rainband.records.heartbeats import ErrorRecord
 from rainband.records.statistics import Statistics
 from rainband.topology.plan import Plan
 
@@ -35,6 +36,21 @@ def idle_bolts(now: Statistics) -> list[str]:
 
 def count_rows(findings: Iterable[Finding]) -> int:
     return sum(finding.rows for finding in findings)
+
+
+def count_blamed_rows(blamed: list[Finding], now: Statistics, errors: Sequence[ErrorRecord]) -> int:
+    """Count the rows of these findings. Where trees fail, estimate them without retries and older errors."""
+    bolts = {name: bolt for name, bolt in now.components.items() if bolt.kind == "bolt" and bolt.errors}
+    suspects = {error.component for error in errors if error.is_new} & bolts.keys()
+    if now.checkpoints or not now.failed or not suspects:
+        return count_rows(blamed)
+    # Error records are throttled, so they only apportion the exact count of the bolts that have new ones.
+    records = [error for error in errors if error.component in suspects]
+    share = sum(error.count for error in records if error.is_new) / sum(error.count for error in records)
+    share *= sum(bolts[name].errors for name in suspects) / sum(bolt.errors for bolt in bolts.values())
+    # That share is too low if older errors pass on a retry. A spout's report of a dead letter names the bolt.
+    given_up = sum(error.count for error in errors for name in suspects if error.is_new and f"'{name}'" in error.cause)
+    return min(count_rows(blamed), max(given_up, round((now.failed - now.replayed) * share)))
 
 
 def worst_blame(now: Statistics, earlier: list[Finding]) -> list[Finding]:

@@ -33,7 +33,8 @@ CONNECTORS = [
 ]
 BLOCK = re.compile(r'^```(?P<language>\w*)(?: title="(?P<title>[^"]+)")?\n(?P<text>.*?)^```$', re.M | re.S)
 VARYING = re.compile(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d|\d+\.\d+ ?m?s\b|pid \d+|127\.0\.0\.1:\d+|upload(ed)? /.*")
-PROGRESS = re.compile(r"^still (replacing|loading) .*\n", re.M)  # only a slow deploy or start prints it
+# Only a busy machine prints these.
+PROGRESS = re.compile(r"^(still (replacing|loading)|warning: the code of .* s to import,) .*\n", re.M)
 # These only look, so a reader would repeat them until the cluster has caught up.
 QUESTION = re.compile(
     r"rainband (state|list|health|errors|versions|logs)\b|rainband dead-letters [\w-]+$|(sort|cat|python) "
@@ -125,7 +126,7 @@ class Reader:
         while True:
             done = self.run(f"exec 2>&1; {command}")  # a reader sees warnings too
             if command.startswith("rainband submit"):
-                warnings = re.findall(r"^(?:warning:|workers will not import) .*", done.stdout, re.M)
+                warnings = re.findall(r"^(?:warning:|workers will not import) .*", PROGRESS.sub("", done.stdout), re.M)
                 assert all(warning in shown for warning in warnings), f"$ {command}\n{done.stdout}"
             shows_a_failure = "error: " in shown or command.startswith("rainband health")
             if (done.returncode == 0 or shows_a_failure) and is_as_shown(done.stdout, shown):

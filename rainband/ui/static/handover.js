@@ -63,7 +63,7 @@ export class Handover {
 export function review({ warnings = [], changed_settings: changed = {}, kept_settings: kept = {}, labels = {}, components }) {
   const shown = (value) => h("code", null, value === null ? "none" : JSON.stringify(value).replace(/\s*--hash=\w+:\w+/g, ""));
   const setting = (name, ...rest) => h("li", null, "Setting ", h("strong", null, name), rest);
-  return [[...new Set(warnings)].map((text) => h("p", { key: text, class: "finding degraded" }, sentence(named(text.replace(/^warning: /, ""), labels, components)))),
+  return [[...new Set(warnings)].map((text) => h("p", { key: text, class: "finding degraded" }, sentence(named(text.replace(/^warning: /, "").replace("deploy with --", "use the command line, with --"), labels, components)))),
     h("ul", { key: "settings", class: "outcomes" }, Object.entries(changed).map(([name, change]) => setting(name, " changes from ", shown(change.old), " to ", shown(change.new))),
       Object.entries(kept).filter(([, value]) => value !== null).map(([name, value]) => setting(name, " stays ", shown(value))))];
 }

@@ -222,8 +222,19 @@ def test_a_deploy_that_is_blamed_for_ten_rows_is_not_verified(cluster, rows, sec
     running = deploy(cluster, job(bug=range(50, 50 + 4 * rows)), seconds=0)
     failure, blamed = watch(running, seconds)
     lines = []
-    fields = report_passed(running.statistics(), blamed, seconds, lines.append)
+    fields = report_passed(running, blamed, seconds, lines.append)
     assert (failure, fields["blamed_rows"], fields["verified"]) == ("", rows, rows < 10)
     assert lines[0].startswith("verified" if rows < 10 else "not verified")
     assert sum("`parse` has dead-lettered" in line for line in lines) == 1
     assert sum("began with the last deploy" in line for line in lines) == bool(rows)
+
+
+@pytest.mark.parametrize("rows", [1, 4, 12])
+@pytest.mark.slow
+def test_retries_and_older_errors_do_not_count_against_a_deploy_without_state(cluster, monkeypatch, rows):
+    monkeypatch.setattr(Numbers, "max_retries", 2)
+    deploy(cluster, job(has_state=False), seconds=5)
+    running = deploy(cluster, job(bug=range(73, 73 + 8 * rows, 8), has_state=False), seconds=0)
+    failure, blamed = watch(running, 18)
+    fields = report_passed(running, blamed, 18, print)
+    assert (failure, fields["blamed_rows"], fields["verified"]) == ("", rows, rows < 10)

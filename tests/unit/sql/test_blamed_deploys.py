@@ -19,6 +19,6 @@ def test_only_the_deploy_that_brings_the_first_dead_letters_is_not_verified():
         for text in ("'2'", "region", "upper(region)"):
             running = cluster.submit(Query(SCRIPT.format(text=text)).topology(), replace=True)
             cluster.advance(3)
-            fields = report_passed(running.statistics(), [], 3, print)
+            fields = report_passed(running, [], 3, print)
             verdicts.append((fields["verified"], [finding.rollback_to for finding in fields["findings"]]))
     assert verdicts == [(True, []), (False, [1]), (True, [0])]
