@@ -10,8 +10,9 @@ import pytest
 from rainband import Bolt, LocalCluster, ReliableSpout, Sink, State, TopologyBuilder, Tumbling, WindowedBolt
 from rainband.cli.dead_letters import replay_letters
 from rainband.cli.deploy_checks import point_to_rollback
-from rainband.metrics.new_errors import Blame, Deploy
+from rainband.metrics.new_errors import Blame, Deploy, fingerprints_of
 from rainband.nimbus.deploys.window_repair import advise_repair, find_blame, find_silent_failures
+from rainband.records.heartbeats import ErrorRecord
 from rainband.records.tallies import Tally
 from rainband.sinks import PrintSink
 
@@ -268,3 +269,43 @@ def test_without_a_window_a_plain_rollback_is_enough(job):
     job.deploy(KeyError, has_window=False)
     assert job.advice() == "Deploy a fix, or undo the deploy (rainband rollback ads). See: rainband dead-letters ads"
     assert job.running.replay_dead_letters().advice == ""
+
+
+@pytest.mark.parametrize(
+    ("last_version", "rows", "is_new", "expected"),
+    [
+        pytest.param(3, 10, True, (1, 14), id="a fix with another bug"),
+        pytest.param(3, 9, True, (3, 4), id="a few bad rows before"),
+        pytest.param(2, 10, True, (3, 4), id="a good version in between"),
+        pytest.param(2, 9, False, (1, 13), id="the same bug again"),
+    ],
+)
+def test_the_blame_reaches_back_to_the_last_good_version(last_version, rows, is_new, expected):
+    old_error = ErrorRecord("parse", 1, "host", 1, 0.0, "KeyError", is_new=False)
+    new_error = ErrorRecord("parse", 1, "host", 1, 0.0, "TypeError", is_new=True)
+    earlier = Blame(1, last_version, rows, tuple(fingerprints_of(old_error)))
+    deploy = Deploy(0.0, rollback_to=3, letters_before={"parse": rows}, earlier_blame=earlier)
+    entry = SimpleNamespace(plan=ads().plan, row=SimpleNamespace(version=4, deploy=deploy, tallies={}))
+    blame = find_blame(entry, [new_error if is_new else old_error], {"parse": Tally(dead_letters=rows + 4)}, 5.0)
+    assert (blame.good_version, blame.rows) == expected
+    assert (earlier.fingerprints[0] in blame.fingerprints) == (blame.good_version == 1)
+    assert find_blame(entry, [], {"parse": Tally(dead_letters=rows)}, 5.0) == earlier
+
+
+@pytest.mark.parametrize(("rollback_to", "raised", "blamed"), [(1, 0, {"parse"}), (1, 1, set()), (0, 0, set())])
+def test_a_silent_failure_needs_an_earlier_version_and_at_most_a_notice(rollback_to, raised, blamed):
+    row = SimpleNamespace(deploy=Deploy(0.0, rollback_to=rollback_to), tallies={})
+    entry = SimpleNamespace(plan=ads().plan, row=row)
+    errors = [ErrorRecord("parse", 1, "host", 1, 0.0, "text", count=raised)]
+    assert find_silent_failures(entry, errors, {"parse": Tally(dead_letters=10)}, 5.0) == blamed
+
+
+@pytest.mark.parametrize(("version", "is_fixed"), [(2, False), (3, True)])
+def test_the_advice_says_whether_the_bad_version_still_runs(version, is_fixed):
+    plan = ads().plan
+    earlier = SimpleNamespace(version=SimpleNamespace(number=1), plan=plan.encode(), savepoint=object())
+    entry = SimpleNamespace(name="ads", plan=plan, row=SimpleNamespace(version=version, earlier=[earlier]))
+    repair = advise_repair(entry, Blame(1, 2, 50, ()), {"views"})
+    assert (repair.rollback_to, repair.is_fixed) == (1, is_fixed)
+    assert advise_repair(entry, None, {"views"}).rollback_to == 0
+    assert advise_repair(entry, None, {"parse"}) is None

@@ -44,3 +44,23 @@ def test_extras_do_not_bring_back_the_branch_of_a_pinned_commit(marker):
 
 def test_extras_of_a_supplied_package_need_no_environment():
     assert add_other_platforms([], ["rainband[http]"], []) == []
+
+
+def test_a_pin_gives_way_on_each_of_two_other_platforms():
+    foreign = ["lib<2 ; os_name == 'a'", "lib>2 ; os_name == 'b'"]
+    _, marker = split_marker(add_other_platforms(["lib==2"], foreign, foreign)[0])
+    assert [name for name in "abc" if Marker(marker).evaluate({"os_name": name})] == ["c"]
+
+
+@pytest.mark.parametrize(
+    "line", ["lib<2 ; python_version ~= '2.7'", "lib<2 ; python_version === '2.7'", "lib[gpu]; os_name == 'nt'"]
+)
+def test_a_pin_stays_if_the_marker_has_no_opposite_or_only_adds_extras(line):
+    assert add_other_platforms(["lib==2"], [line], [line]) == ["lib==2", line]
+
+
+def test_constraints_also_limit_the_packages_of_other_platforms(tmp_path):
+    constraints = tmp_path / "constraints.txt"
+    constraints.write_text("lib<2\nunused<3\n")
+    line = "lib ; os_name == 'nt'"
+    assert add_other_platforms([], [f"-c {constraints}", line], [line]) == [line, "lib<2 ; os_name == 'nt'"]

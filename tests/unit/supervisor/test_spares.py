@@ -277,3 +277,58 @@ def test_workers_share_a_spare_only_if_their_processes_are_alike():
     kinds = [("1", None, False), ("2", None, False), ("1", 500, False), ("1", None, True)]
     needs = [SpareNeed(1, *kind, frozenset()) for kind in kinds]
     assert merge_needs(needs + needs) == needs
+
+
+class Checks:
+    """A load checker whose first process waits for the state of its deploy."""
+
+    def __init__(self, host):
+        self.host = host
+        self.answered = threading.Semaphore(0)
+        self.checker = load_checks.LoadChecker("a", host.disk.topologies, {}, 60.0, None, self.answered.release)
+        self.checker.keep(["t"])
+        self.check("t", savepoint=None)
+
+    def check(self, token, name="wc", **fields):
+        plan = replace(self.host.plan, name=name).encode()
+        self.checker.want([replace(CheckLoad(token, plan, Checkpoint(0, 0, ()), is_early=True), **fields)])
+        assert self.answered.acquire(timeout=60)
+        return self.checker.results()[token]
+
+
+@pytest.mark.parametrize(
+    ("fields", "is_stopped", "survives"),
+    [
+        pytest.param({"name": "other"}, False, True, id="another topology"),
+        pytest.param({"warm_ups": ("slot",)}, False, True, id="a warm-up"),
+        pytest.param({"savepoint": None}, False, False, id="another deploy"),
+        pytest.param({}, True, False, id="a stopped process"),
+    ],
+)
+def test_other_checks_get_a_new_process_that_does_not_stay(host, fields, is_stopped, survives):
+    checks = Checks(host)
+    host.started[0].stopped = is_stopped
+    assert checks.check("next", **fields) == LoadResult()
+    assert [process.is_alive for process in host.started] == [survives, False]
+    checks.checker.close()
+    assert not host.started[0].is_alive
+
+
+def test_a_process_that_hangs_on_state_does_not_pass_with_its_earlier_result(host):
+    checks = Checks(host)
+    checks.checker.timeout_s = load_checks.LOOK_S
+    (process,) = host.started
+    process.give_order = lambda: None
+    assert checks.check("state").problem.startswith("importing its code took more than")
+    assert not process.is_alive
+
+
+def test_a_repeated_heartbeat_reply_changes_no_check(host):
+    checker = Checks(host).checker
+    check = checker.checks["t"]
+    checker.keep(["t"])
+    checker.want([check.request])
+    assert checker.checks["t"] is check
+    assert (host.started[0].is_alive, check.cancelled.is_set()) == (True, False)
+    checker.want([])
+    assert check.cancelled.is_set()

@@ -5,6 +5,7 @@ import pytest
 from kit.clusters import beat, heartbeat
 from rainband.cluster.blobs import MemoryBlobs
 from rainband.cluster.memory_store import MemoryStore
+from rainband.errors import StoreError
 from rainband.nimbus.core import NimbusCore
 from rainband.records.checkpoints import CheckpointPart, PacedCheckpoint, PassPart
 from rainband.records.requests import Deactivate, GetCheckpoints, Submit
@@ -102,3 +103,23 @@ def test_a_new_generation_does_not_inherit_the_pace():
     worker = beat(cluster.assignments[0].topology_id, ended_generation=0)
     reply = cluster.handle(heartbeat("s0", worker, ports=(6700,)))
     assert (reply.paces, reply.short_messages) == ({}, ())
+
+
+def test_only_the_end_of_the_current_generation_begins_another():
+    cluster = Cluster(workers=1)
+    cluster.report(3, [0.1])
+    (first,) = cluster.assignments
+    for ended, no_reuse_until, generation in (0, 600.0, 1), (0, 0.0, 1), (5, 0.0, 1), (1, 0.0, 2):
+        worker = beat(first.topology_id, ended_generation=ended, no_reuse_until=no_reuse_until)
+        (assignment,) = cluster.handle(heartbeat("s0", worker, ports=(6700,))).assignments
+        assert (assignment.generation, assignment.checkpoint.number, assignment.no_reuse_until) == (generation, 3, 600)
+        assert assignment.version >= first.version + generation
+
+
+def test_a_checkpoint_that_the_store_refuses_is_not_confirmed(monkeypatch):
+    def refuse(*_):
+        raise StoreError("the disk is full")
+
+    cluster = Cluster()
+    monkeypatch.setattr(MemoryStore, "write", refuse)
+    assert (cluster.pass_parts(1), cluster.stored()) == ({}, [])

@@ -167,3 +167,38 @@ def test_a_rebalance_orders_no_spares_unless_the_topology_asks_for_them():
     scene = Scene("never")
     scene.ask(Rebalance("wc", 30.0, 2))
     assert not scene.hear().spare_orders
+
+
+def test_a_repeated_check_keeps_its_deploy_and_its_spares(scene):
+    for _ in range(3):
+        assert scene.hear(after_s=8).spare_orders
+        scene.check()
+
+
+def test_a_wait_that_has_ended_does_not_begin_again(scene):
+    scene.hear(after_s=6)
+    assert scene.has_spares()
+    scene.hear(spares={"t": SpareReport(is_loading=True)})
+    assert scene.has_spares()
+
+
+def test_the_spares_of_a_supervisor_that_has_left_are_not_awaited(scene):
+    scene.hear(spares={"t": SpareReport(is_loading=True)}, stopping=True)
+    assert scene.has_spares()
+
+
+def test_other_supervisors_keep_no_processes():
+    scene = Scene(has_state=True)
+    scene.check()
+    assert not scene.has_spares()
+    reply = scene.ask(heartbeat("b", load_results={}))
+    assert (reply.staying_checks, reply.spare_orders) == ((), ())
+
+
+def test_a_supervisor_hears_at_once_that_spares_begin_and_end():
+    scene = Scene()
+    scene.check()
+    for request in StartSpares("wc", "t"), AbandonDeploy("t"):
+        assert scene.nimbus.tick(0.0) == []
+        scene.ask(request)
+        assert scene.nimbus.tick(0.0) == ["a"]

@@ -38,3 +38,9 @@ def test_a_pause_of_nimbus_itself_kills_nobody() -> None:
     liveness.pause(100.0)
     assert liveness.expire(139.0) == []
     assert liveness.expire(140.0) == ["a"]
+
+
+def test_a_renewed_lease_does_not_hide_an_expired_one():
+    liveness = Liveness(30.0, ["a", "b"], 0.0)
+    liveness.hear("a", 20.0)
+    assert (liveness.deadline(), liveness.silent_since(0.0), liveness.expire(30.0)) == (30.0, ["b"], ["b"])

@@ -71,3 +71,32 @@ def test_the_place_of_one_that_says_goodbye_is_free(registry: SupervisorRegistry
     assert registry.liveness.alive("a")
     registry.hear(of(2, stopping=True), 2.0)
     assert registry.hear(of(1), 2.5)
+
+
+def test_only_the_newest_process_of_a_supervisor_is_current(registry):
+    assert not registry.is_current("a", 5)
+    for incarnation in 5, 1, 3:
+        registry.hear(of(incarnation), 0.0)
+    assert [incarnation for incarnation in (5, 1, 3) if registry.is_current("a", incarnation)] == [3]
+    with pytest.raises(SupervisorReplaced):
+        registry.hear(of(5), 1.0)
+
+
+def test_the_epoch_of_another_cluster_deposes_no_leader(registry):
+    assert [registry.newer_epoch(heartbeat(leader=(name, 9)), "ours", 3) for name in ("ours", "theirs")] == [9, 0]
+
+
+def test_after_its_own_isolation_nimbus_spares_silent_hosts_for_one_lease(registry):
+    for name in "ab":
+        registry.hear(heartbeat(name), 0.0)
+    assert (registry.expire(LEASE_S), registry.spared) == (["a", "b"], {"a", "b"})
+    for second in range(31):
+        registry.hear(heartbeat("a"), 100.0 + second)
+        registry.expire(100.0 + second)
+        assert registry.spared == ({"b"} if second < LEASE_S else set())
+
+
+def test_a_pause_of_nimbus_is_no_isolation(registry):
+    registry.hear(of(1), 0.0)
+    registry.pause(100.0)
+    assert (registry.is_isolated(101.0), registry.expire(101.0)) == (False, [])

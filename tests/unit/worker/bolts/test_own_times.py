@@ -2,6 +2,7 @@
 
 import asyncio
 from datetime import UTC, datetime
+from types import SimpleNamespace
 
 import pytest
 
@@ -10,6 +11,7 @@ from rainband.cli.dead_letters import advice_for_all
 from rainband.cli.failures import late_rows
 from rainband.local import LocalCluster
 from rainband.sources import GeneratedSpout, IterableSpout
+from rainband.worker.bolts.own_times import OwnTimeCheck, needs_time_check
 
 
 class Dating:
@@ -113,3 +115,32 @@ def test_the_advice_on_late_rows_names_event_time():
         cluster.advance(4)
         advice = [*late_rows(running.statistics()), *advice_for_all(running, None)]
     assert ["event_time function" in line and "lateness_s" not in line for line in advice] == [True, True]
+
+
+@pytest.mark.parametrize(("has_state", "passed"), [(True, [940, 1000]), (False, [])])
+def test_only_a_bolt_with_state_may_remember_a_time_since_its_start(has_state, passed):
+    time_check = OwnTimeCheck(lambda notice: None, lambda: 1000.0, has_state)
+    assert [time for time in (939, 940, 1000, 1001) if time_check.check(time)] == passed
+
+
+@pytest.mark.parametrize(
+    ("changes", "is_checked"),
+    [
+        pytest.param({}, False, id="one of two spouts is dated"),
+        pytest.param({"other": {"is_schedule": True}}, True, id="only a schedule is dated"),
+        pytest.param({"other": {"is_schedule": True}, "lines": {"below": []}}, False, id="a schedule alone"),
+        pytest.param({"other": {"below": ["views"]}}, True, id="the dated spout bypasses it"),
+        pytest.param({"other": {"dated": False}, "parse": {"waits": True}}, False, id="it holds the watermark"),
+    ],
+)
+def test_the_spouts_above_a_bolt_decide_whether_it_is_checked(changes, is_checked):
+    spout = {"kind": "spout", "is_schedule": False, "dated": False, "below": ["parse", "views"]}
+    traits = {
+        "lines": spout,
+        "other": spout | {"dated": True},
+        "parse": {"kind": "bolt", "waits": False, "below": ["views"]},
+        "views": {"kind": "bolt", "waits": True},
+    }
+    components = {name: SimpleNamespace(id=name, **traits[name] | changes.get(name, {})) for name in traits}
+    plan = SimpleNamespace(components=components, downstream=lambda name: components[name].below)
+    assert needs_time_check(plan, "parse") == is_checked

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from rainband.host.directories import forget_executing
+from rainband.host.directories import NO_REUSE, forget_executing
 from rainband.host.messages import Assign, CheckpointDone
 from rainband.records.placement import Assignment, Executor, Placement, Slot, TopologyStatus
 from rainband.supervisor import slot
@@ -75,3 +75,18 @@ def test_asking_for_a_new_process_is_no_crash(lived_s, crashes):
     after, actions = slot.step(before, slot.WorkerExited(7, "exit code 93", is_planned=True), lived_s)
     assert (after.crashes, after.restarts, after.cause) == (crashes, 3, "")
     assert isinstance(actions[-1], slot.StartWorker)
+
+
+def test_a_prepare_that_runs_on_another_slot_is_no_failure(tmp_path):
+    process(tmp_path).note_opening(True)
+    ProcessReuse(tmp_path, SLOT.port + 1, SimpleNamespace(wall=lambda: 1000.0)).check_predecessor()
+    assert process(tmp_path).allows(assignment())
+
+
+def test_a_damaged_record_or_an_unwritable_home_raises_nothing(tmp_path):
+    record = tmp_path / NO_REUSE
+    record.write_text("")
+    assert process(tmp_path).allows(assignment())
+    homeless = process(record)
+    homeless.note_opening(True)
+    assert homeless.note_error(ValueError())
