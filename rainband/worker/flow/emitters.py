@@ -386,10 +386,12 @@ class ManualEmitter(Emitter):
         out = self.plain_output(stream)
         checked = [self.checked_row(values, out) for values in rows]
         anchor = self.hold_anchor(self.anchor_of(anchors))
-        for row in checked:
-            self.route(out, row, anchor)
-        if anchor is not None:
-            self.run_queue.release(anchor)
+        try:
+            for row in checked:
+                self.route(out, row, anchor)
+        finally:
+            if anchor is not None:
+                self.run_queue.release(anchor)
         return len(checked)
 
     def emit_direct(

@@ -128,6 +128,8 @@ def test_an_emit_that_reaches_no_task_does_not_hold_its_anchor():
     bolt.emit_many([[1]], anchors=tup)
     with pytest.raises(RainbandError, match="task ids"):
         bolt.emit([UNROUTABLE], anchors=tup)
+    with pytest.raises(RainbandError, match="task ids"):
+        bolt.emit_many([[UNROUTABLE]], anchors=tup)
     with pytest.raises(EmitRefused, match="not direct"):
         bolt.emit_direct(2, [1], anchors=tup)
     assert (tree.count, bolt.run_queue.empty_trees) == (1, [])
