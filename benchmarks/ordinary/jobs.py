@@ -111,7 +111,8 @@ SHUFFLES: dict[str, tuple[int, Callable[[int], Any], Callable[[int], Any]]] = {
 
 
 # State under more keys, as STATE/KEYS. A skewed job draws its keys from a Zipf distribution.
-MANY_KEYS = [f"{state}/{keys}" for state in ("int", "dataclass") for keys in (1000, 10_000, 100_000, "100000/skewed")]
+KEY_COUNTS = (10, 1000, 10_000, 100_000, "100000/skewed")
+MANY_KEYS = [f"{state}/{keys}" for state in ("int", "dataclass") for keys in KEY_COUNTS]
 
 
 def count_keys(job: str) -> int:

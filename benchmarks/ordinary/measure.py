@@ -7,6 +7,7 @@ import sys
 import time
 from collections import defaultdict
 from collections.abc import Callable
+from contextlib import ExitStack
 from pathlib import Path
 
 from confluent_kafka import Producer
@@ -29,6 +30,7 @@ JOBS = {
     "bytewax": [*COMMON, *SHUFFLES, *MANY_KEYS],
     "quix": COMMON,  # it shuffles through Kafka, whose work would not be counted
 }
+PARTS = {"keys": MANY_KEYS, "types": [*COMMON, *IN_PLACE, "sliding-execute", *SHUFFLES]}
 # Whole checkpoint intervals. rainband gets two, because its source runs ahead of the step by a varying number of rows.
 SECONDS = {"rainband": 2, "bytewax": 1, "quix": 1}
 KAFKA_ROWS = 200_000
@@ -85,16 +87,19 @@ def fill(broker: KafkaBroker) -> None:
 
 
 def compare(rounds: int, only: str = "") -> dict[str, object]:
-    """The cost in each round, by job and engine. `only` names some jobs or engines."""
+    """The cost in each round, by job and engine. `only` names some jobs or engines, or one of the PARTS."""
     runs = [(job, engine) for engine, jobs in JOBS.items() for job in jobs]
-    runs = sorted(run for run in runs if not only or set(run) & set(only.split(",")))
+    names = set(PARTS.get(only, only.split(",")))
+    runs = sorted(run for run in runs if not only or set(run) & names)
     pythons = {"bytewax": python_with("bytewax", BYTEWAX, "pydantic"), "quix": python_with("quixstreams", QUIX)}
     costs: dict[str, dict[str, list[float]]] = defaultdict(dict)
     with Cluster(slots=4, settings={"supervisor.worker.shutdown.sleep.secs": 1}) as cluster:
         broker = KafkaBroker(cluster.fresh_directory())
-        broker.start()
-        try:
-            fill(broker)
+        with ExitStack() as stack:
+            if any(engine == "quix" for _, engine in runs):
+                broker.start()
+                stack.callback(broker.kill)
+                fill(broker)
             for job, engine in runs * rounds:
                 folder = cluster.fresh_directory()
                 if engine == "rainband":
@@ -103,6 +108,4 @@ def compare(rounds: int, only: str = "") -> dict[str, object]:
                     cost = on_peer(engine, pythons[engine], job, folder, broker.servers)
                 print(f"{job} on {engine}: {cost:.1f} µs", file=sys.stderr)
                 costs[job].setdefault(engine, []).append(round(cost, 1))
-        finally:
-            broker.kill()
     return dict(costs)

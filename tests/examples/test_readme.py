@@ -5,6 +5,7 @@ import os
 import re
 import subprocess
 import venv
+from statistics import median
 
 import pytest
 
@@ -40,13 +41,14 @@ def test_the_install_from_a_git_url_runs_the_first_job(tmp_path):
 
 def test_the_table_of_speed_has_the_stored_results():
     results = json.loads((ROOT / "docs" / "benchmarks" / "results.json").read_text())
-    assert f"Measured with rainband {results['runs']['steady']['rainband']} " in README
+    for name in "peers", "unacked", "keys":
+        assert f"Measured with rainband {results['runs'][name]['rainband']} " in README
 
-    forms = ("stream-at-least-once", "bytewax", "pathway", "quix")
-    steady = [results["steady"]["forms"][form]["by_rate"]["1000"] for form in (*forms, "stream", "quix-exactly-once")]
-    cells = re.findall(r"\| ([\d,.]+) ms, ([\d.]+)%", README)
-    shown = [float(figure.replace(",", "")) for cell in cells for figure in cell]
-    assert shown == pytest.approx([each[name] for each in steady for name in ("p50_ms", "cpu_percent")], rel=0.005)
-
-    backlog = [results["backlog"]["forms"][form]["cpu_us_per_row"] for form in forms]
-    assert list(map(float, re.findall(r"\| ([\d.]+) µs", README))) == pytest.approx(backlog, rel=0.005)
+    engines = ("rainband_1", "storm_1", "rainband_2", "storm_2")
+    rates = [results[name]["each"][engine]["rounds"] for name in ("peers", "unacked") for engine in engines]
+    cells = [[rate / 1e6 for rate in rounds] for rounds in rates]
+    for job in "dataclass/10", "dataclass/100000":
+        cells += [results["keys"][job][engine] for engine in ("rainband", "bytewax")]
+    shown = [float(figure) for cell in re.findall(r"\| ([\d.]+) \(([\d.]+)–([\d.]+)\)", README) for figure in cell]
+    expected = [pick(rounds) for rounds in cells for pick in (median, min, max)]
+    assert shown == pytest.approx(expected, rel=0.005, abs=0.005)
