@@ -132,7 +132,7 @@ class Client:
 
         The result is a list with an `Outcome` for each component, which also has these attributes:
 
-        - `refused`: Whether the submit would be rejected.
+        - `refused`: Whether the submit would be rejected. `refusals` has the outcomes that say why.
         - `warnings`: Risks, such as a changed key function or lost requirements.
         - `notices`: Changes that do not apply to the rows already read, such as a spout's `start`.
         - `changed_settings`: The "old" and "new" value of each setting that changes. Secrets are masked.

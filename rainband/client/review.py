@@ -53,9 +53,14 @@ class Review(list[Outcome]):
         return f"Review({', '.join([super().__repr__(), *changes])})"
 
     @property
+    def refusals(self) -> list[Outcome]:
+        """The outcomes that stand in the way of the deploy."""
+        return [outcome for outcome in self if outcome.result == "refused"]
+
+    @property
     def refused(self) -> bool:
         """Whether the cluster would reject the deploy."""
-        return any(outcome.result == "refused" for outcome in self)
+        return bool(self.refusals)
 
 
 def review_deploy(
