@@ -1,4 +1,4 @@
-"""Sources are spouts that read from external systems. This package also has the interfaces for writing your own.
+"""Spouts that read external systems, and the interfaces for your own. "Exactly once" requires state or a sink.
 
 A source only lists partitions and reads batches; `partitions.py` drives all of them. It hands each batch to the
 engine's *feed* (`worker/spouts/feeding.py`), which emits it whole where checkpoints replay, and says when it is safe to

@@ -53,7 +53,7 @@ EXAMPLES: dict[str, type[Any]] = {"orders": Order, "clicks": Click, "readings": 
 class GeneratedSpout(SourceSpout[Model]):
     """Generates sample data at `rate` rows per second, and finishes after `rows` rows if that is set.
 
-    Rows are processed exactly once. The fields come from a built-in `example`: "orders", "clicks" or "readings".
+    The source is replayable. Its fields come from a built-in `example`: "orders", "clicks" or "readings".
     Alternatively, define your own with `outputs` or `of`. Values are derived from the field's name and type, the `seed`
     and the row number. `choices` overrides the values of individual fields with a list, a range, or a string such as
     "tea, jam" or "1..100".

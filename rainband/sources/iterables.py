@@ -34,9 +34,8 @@ class IterableSpout(SourceSpout[Model]):
     Each item is a dict, a model, a sequence of values, or the value of the only field. A single task reads all items,
     in order. `outputs`, `of`, `format` and `event_time` work as in `SourceSpout`.
 
-    A collection is processed exactly once. A function is called again if it raises or its worker dies. If it returns
-    the same items each time, pass `repeatable=True`: items that were already read are then skipped, which makes it
-    exactly-once too.
+    A collection is replayable. A function is called again if it raises or its worker dies. If it returns the same items
+    each time, pass `repeatable=True`: items that were already read are then skipped, which makes it replayable too.
 
     An iterator is read up to 1,000 items ahead, so do not iterate over the consumer of a queue: a deploy or a crash
     loses those messages. Use a connector, or a `Spout` whose `next_tuple` returns after each message.
