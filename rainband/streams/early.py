@@ -87,6 +87,6 @@ def refuse_counting(steps: Sequence[Step], components: Sequence[Any]) -> None:
         if any(each.source in labels and each.stream == "default" for each in component.subscriptions):
             consumers.append((component.id, component.snapshot.original))
     for name, bolt in consumers:
-        if isinstance(bolt, COUNTING_BOLTS) or getattr(bolt, "_is_sql", False):
+        if isinstance(bolt, COUNTING_BOLTS) or getattr(bolt, "_is_sql", False) is True:
             problem = f"'{name}' would count each early result of the window '{steps[0].label}' as a new element"
             raise InvalidTopology(f"{problem} ({steps[0].site})", 'Add .filter("is_final") before it, or omit early_s')

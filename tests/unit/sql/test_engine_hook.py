@@ -5,8 +5,9 @@ import pkgutil
 
 import msgspec
 
-from rainband import Bolt, Sink, Spout, StatefulBolt
+from rainband import Bolt, Sink, Spout, StatefulBolt, Tumbling
 from rainband.sql import Query, running
+from rainband.streams import StreamBuilder
 from rainband.topology.plan import ComponentPlan
 
 SCRIPT = """
@@ -32,3 +33,17 @@ def test_a_plan_of_an_earlier_release_has_the_same_sql_components():
         del stored["has_sql_hook"]
         assert msgspec.convert(stored, ComponentPlan).is_sql == component.is_sql
         assert msgspec.structs.replace(component, type_name="moved:Step").is_sql == component.is_sql
+
+
+class Audit(Bolt):
+    def _is_sql(self, text):
+        return text.startswith("SELECT")
+
+    def execute(self, tup):
+        pass
+
+
+def test_a_method_of_the_user_with_that_name_is_not_the_hook():
+    builder = StreamBuilder("audit")
+    builder.source([1], event_time=float).window(Tumbling(10), 0, early_s=1).count().to("audit", Audit())
+    assert not builder.create_topology().plan.components["audit"].is_sql
