@@ -56,7 +56,7 @@ def ack_warnings(plan: Plan, name: str, component: object, defines_ack: bool) ->
             yield f"bolt '{name}': {SPOUT_ACK} has no effect on a bolt. Pass it to set_spout()"
     elif not plan.has_state:
         return
-    elif ack_mode_of(plan, name) is None and (defines_ack or getattr(component, "_forwards_acks", False)):
+    elif ack_mode_of(plan, name) is None and defines_ack:
         yield (
             f"spout '{name}': with state or a sink, ack() may come before the bolts have run, so set {SPOUT_ACK} to "
             '"processed" in its config if ack() removes something that they read, such as a file. Set it to "saved" '

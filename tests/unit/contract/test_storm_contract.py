@@ -421,6 +421,14 @@ def test_an_ack_before_an_in_order_bolt_is_warned_about(journal):
     assert find_warnings(Sorted(journal), ack="saved") == find_warnings(Keep(journal)) == find_warnings(Hourly()) == []
 
 
+def test_an_early_ack_of_a_shell_or_streamparse_spout_is_warned_about(journal):
+    names = ("SparseWithAck", "SparseWithoutAck")
+    spouts = [StreamparseSpout(f"{__name__}:{name}", ["row"], inline=True) for name in names]
+    spouts += [ShellSpout(["node", "spout.js"], ["row"]), IterableSpout([1], outputs=["row"])]
+    topologies = [chain(spout, Work(journal), Sorted(journal), ack="processed") for spout in spouts]
+    assert [len(early_ack_warnings(topology)) for topology in topologies] == [1, 0, 1, 0]
+
+
 def test_an_ack_before_a_side_input_arrives_is_warned_about(journal):
     builder = StreamBuilder("scores", {"topology.spout.ack": "processed"})
     model = Latest(builder.source(Spool(journal), name="models"))
