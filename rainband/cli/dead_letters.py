@@ -95,7 +95,7 @@ def replay_letters(running: Running, component: str | None, yes: bool, as_json: 
     """Replay, and ask first if old rows could be late or replace newer ones. Returns the exit code."""
     statistics = running.statistics()
     repair = statistics.window_repair
-    chosen = [one for name, one in statistics.components.items() if component in (None, name)]
+    chosen = [part for name, part in statistics.components.items() if component in (None, name)]
     warnings = []
     # A row that is late for its own component stays a dead letter, so only the bolts below it need a warning.
     if late_for := sorted({name for source in chosen for name in source.replays_late_for if name != source.component}):
@@ -133,10 +133,10 @@ def replay_letters(running: Running, component: str | None, yes: bool, as_json: 
 
 
 def lines(
-    found: StoredLetters, name: str, late: bool, unadvised: Container[str] = (), newest: bool = False
+    stored: StoredLetters, name: str, late: bool, unadvised: Container[str] = (), newest: bool = False
 ) -> Iterator[str]:
     """The lines of text for people. How late a row was says nothing at the `unadvised` components."""
-    for letter in found.letters:
+    for letter in stored.letters:
         needed_s = None if letter.component in unadvised else letter.lateness_needed_s
         advice = "" if needed_s is None else f"; lateness_s = {math.ceil(needed_s)} would have kept it"
         at = f"{datetime.fromtimestamp(letter.at):%Y-%m-%d %H:%M:%S}"
@@ -144,22 +144,22 @@ def lines(
         yield f"    {one_line(f'from {letter.origin}: {pairs(letter.values)}')}"
         if letter.state:
             yield f"    state: {one_line(pairs(letter.state))}"
-    if found.groups and (found.kept > UNGROUPED_MAX or found.kept > len(found.letters)):
+    if stored.groups and (stored.kept > UNGROUPED_MAX or stored.kept > len(stored.letters)):
         yield "by error:"
-        for group in found.groups:
+        for group in stored.groups:
             yield f"{group.count:>9,}  {one_line(f'{group.component}: {group.pattern}')}"
-        if others := found.kept - sum([group.count for group in found.groups]):
+        if others := stored.kept - sum([group.count for group in stored.groups]):
             yield f"{others:>9,}  other errors"
-    parts = [f"{counted(found.kept, 'late row' if late else 'dead letter')} stored"]
-    if len(found.letters) < found.kept:
+    parts = [f"{counted(stored.kept, 'late row' if late else 'dead letter')} stored"]
+    if len(stored.letters) < stored.kept:
         which = "newest" if newest else "oldest"
-        parts.append(f"the {which} {len(found.letters):,} are shown (see --limit and --json)")
-    if found.evicted:
-        parts.append(f"{counted(found.evicted, 'older row')} evicted (see topology.dead.letters.max.bytes)")
-    if found.kept and not late:
+        parts.append(f"the {which} {len(stored.letters):,} are shown (see --limit and --json)")
+    if stored.evicted:
+        parts.append(f"{counted(stored.evicted, 'older row')} evicted (see topology.dead.letters.max.bytes)")
+    if stored.kept and not late:
         parts.append(f"once the code is fixed: rainband dead-letters {name} --replay")
     yield "; ".join(parts)
-    for worker in found.silent:
+    for worker in stored.silent:
         yield f"{worker} is not responding, so its dead letters are missing"
 
 

@@ -88,14 +88,13 @@ def promises(
 def guarantee_of(topology: Topology, spout: ComponentPlan) -> str:
     """Say what happens to the rows of a spout if something fails."""
     code = topology.components[spout.id]
-    own, seeks = str(getattr(code, "delivery_guarantee", "")), can_seek(code)
+    declared = str(getattr(code, "delivery_guarantee", ""))
+    seeks = can_seek(code)
     if not topology.plan.has_state:  # a source without a position has its limits there too
-        return "; ".join(filter(None, [GUARANTEES[spout.guarantee], "" if seeks else own]))
+        return "; ".join(filter(None, [GUARANTEES[spout.guarantee], "" if seeks else declared]))
     if seeks and acks_when_processed(topology.plan, spout.id, code):
         return "rows count exactly once until it restarts; then it repeats those from the oldest unacked row on"
-    if own:
-        return own
-    return "each row counts exactly once" if seeks else WITH_STATE[spout.guarantee]
+    return declared or ("each row counts exactly once" if seeks else WITH_STATE[spout.guarantee])
 
 
 def promise_of(sink: Sink) -> str:

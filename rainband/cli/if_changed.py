@@ -11,25 +11,23 @@ import os
 import sys
 from collections.abc import Iterable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import msgspec
 
 from rainband.build import VERSION
 from rainband.cli.options import split_target
+from rainband.cli.requirements import ListedRequirements
+from rainband.client.client import Client
 from rainband.errors import TopologyNotFound, UsageError
-
-if TYPE_CHECKING:
-    from rainband.cli.requirements import ListedRequirements
-    from rainband.client.client import Client
-    from rainband.topology.graph import Topology
-    from rainband.topology.plan import Plan
+from rainband.packaging.located import locate
+from rainband.packaging.project import project_files
+from rainband.packaging.requirements import constraints_in, folder_in
+from rainband.topology.graph import Topology
+from rainband.topology.plan import Plan
 
 
 def find_running_plan(client: Client, name: str) -> Plan | None:
     """Return the plan of the topology with this name, or None if there is none or it is being killed."""
-    from rainband.topology.plan import Plan
-
     try:
         summary = client.topology(name).summary()
     except TopologyNotFound:
@@ -63,9 +61,6 @@ def make_fingerprint(
 
 def _hash_code(project: Path | None, module: str) -> dict[str, str]:
     """Hash the files that are uploaded or, if the topology is an installed package, those of that package."""
-    from rainband.packaging.located import locate
-    from rainband.packaging.project import project_files
-
     if project is not None:
         return _hash_files(project_files(project))
     with contextlib.suppress(UsageError):  # it is not a Python module
@@ -77,8 +72,6 @@ def _hash_code(project: Path | None, module: str) -> dict[str, str]:
 
 def _describe_requirements(requirements: ListedRequirements) -> list[object]:
     """Return the lines as they are written, with the contents of the files that they name in place of the paths."""
-    from rainband.packaging.requirements import constraints_in, folder_in
-
     described: list[object] = [wheel.parent.name for wheel in requirements.built_wheels.values()]
     for line in requirements.lines:
         if folder := folder_in(line):

@@ -124,7 +124,7 @@ def follow_start(
 def first_ack(running: Running, elapsed_s: Callable[[], float]) -> float | None:
     """Wait for the first ack. Returns the time since the start of the command, or None if there is none soon."""
     try:
-        found = running.wait_until(lambda s: s.acked > 0 or s.status == "INACTIVE", FIRST_ACK_S)
+        statistics = running.wait_until(lambda s: s.acked > 0 or s.status == "INACTIVE", FIRST_ACK_S)
     except NotReached:
         return None
-    return round(elapsed_s(), 3) if found.acked else None
+    return round(elapsed_s(), 3) if statistics.acked else None

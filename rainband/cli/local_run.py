@@ -188,7 +188,7 @@ def judge_run(name: str, statistics: Statistics, broken: str, options: LocalOpti
     if broken:
         raise UserCodeFailed(f"{name} has stopped at {broken.rstrip('.')}", "Correct it, and run it again")
     if options.for_s is not None and options.for_s == options.limit_s and not statistics.drained:
-        only_failed = any(one.errors and not (one.emitted or one.acked) for one in _components(statistics))
+        only_failed = any(counts.errors and not (counts.emitted or counts.acked) for counts in _components(statistics))
         return 1 if rows_lost(statistics) or only_failed else 0
     if not statistics.drained:
         fix = "Spouts must call finish() when they have no more rows. If they never do, use --for"
@@ -345,8 +345,8 @@ def _summarise(
     columns += [name for name in ("dead_letters", "late") if getattr(statistics, name)]
     rows = [
         # What a spout executes are calls, however many rows each of them reads.
-        [None if (name, one.kind) == ("executed", "spout") else getattr(one, name) for name in columns]
-        for one in _components(statistics)
+        [None if (name, counts.kind) == ("executed", "spout") else getattr(counts, name) for name in columns]
+        for counts in _components(statistics)
     ]
     print_text(format_table(rows, [name.replace("_", " ") for name in columns]))
     for line in side_notes(statistics):

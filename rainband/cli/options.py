@@ -186,14 +186,14 @@ def parse_parallelism(texts: tuple[str, ...], known: tuple[str, ...] | None = No
 
 def parse_renames(texts: tuple[str, ...]) -> dict[str, str]:
     """('count.total=count.sum',) -> {'count.total': 'count.sum'}. Raises UsageError."""
-    found = {}
+    renames = {}
     for text in texts:
         old, equals, new = text.partition("=")
         if not (old and equals and new):
             fix = "Write --rename-state count.total=count.sum"
             raise UsageError(f"--rename-state {text!r:.80} is not OLD=NEW", fix)
-        found[old] = new
-    return found
+        renames[old] = new
+    return renames
 
 
 def connect(seeds: tuple[str, ...], config_file: str | None = None, settings: tuple[str, ...] = ()) -> Client:

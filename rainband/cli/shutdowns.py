@@ -22,11 +22,11 @@ class ShutdownWatch:
 
     def report(self, note: Callable[[str], None] | None, timeout_s: float | None) -> list[str]:
         """Wait until the stopped workers have ended, and print the warnings. Returns them for --json."""
-        found = self.running._shutdowns(WAIT_S if timeout_s is None else timeout_s)
-        warnings = [describe_error(error) for error in found.cut_off if error not in self.earlier.cut_off]
-        warnings += [notice.error for notice in found.slow_starts if notice not in self.earlier.slow_starts]
-        if found.stopping:
-            warnings.append(f"{found.stopping} worker(s) of {self.running.name} are still shutting down")
+        shutdowns = self.running._shutdowns(WAIT_S if timeout_s is None else timeout_s)
+        warnings = [describe_error(error) for error in shutdowns.cut_off if error not in self.earlier.cut_off]
+        warnings += [notice.error for notice in shutdowns.slow_starts if notice not in self.earlier.slow_starts]
+        if shutdowns.stopping:
+            warnings.append(f"{shutdowns.stopping} worker(s) of {self.running.name} are still shutting down")
         if note is not None:
             for warning in warnings:
                 note(f"warning: {warning}")

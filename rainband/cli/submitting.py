@@ -202,10 +202,11 @@ class Deploy:
 
     def _review(self) -> Review:
         options = self.options
+        control = self.client._rpc
         if options.dry_run:
-            review = dry_run(self.client._rpc, self.topology, options.replace, options.start_from, self.adjustments)
+            review = dry_run(control, self.topology, options.replace, options.start_from, self.adjustments)
         else:
-            review = review_submit(self.client._rpc, self.topology, options.replace, self.savepoint, self.adjustments)
+            review, _ = review_submit(control, self.topology, options.replace, self.savepoint, self.adjustments)
         if NONE in options.requirements:  # the user has done what that warning asks for
             review.warnings = [warning for warning in review.warnings if not warning.endswith(REQUIREMENTS_FIX)]
         return review
@@ -229,7 +230,7 @@ class Deploy:
 
         running = Running(self.topology.name, self.client._rpc)
         saved_spouts = None if self.savepoint is None else spouts_of(self.savepoint)
-        old_spouts = stopped_at(self.client, running.name) if options.replace else saved_spouts
+        old_spouts = stopped_at(running) if options.replace else saved_spouts
         old = running.summary() if options.replace and old_spouts is not None else None
         shutdowns = ShutdownWatch(running) if old else None
         progress = replace_progress(running, elapsed_s, output.note) if old else contextlib.nullcontext()
@@ -302,20 +303,20 @@ class Deploy:
         return NotReached.exit_code if options.verify_strict and not self.document["verified"] else 0
 
 
-def stopped_at(client: Client, name: str) -> tuple[str, ...] | None:
-    """The spouts of the running topology `name` that have positions. None if there is no such topology."""
+def stopped_at(running: Running) -> tuple[str, ...] | None:
+    """The spouts of the running topology that have positions. None if there is no such topology."""
     try:
-        running = client.topology(name)
-        summary, found = running.summary(), set(positioned(running.statistics()))
+        summary = running.summary()
+        spouts = set(positioned(running.statistics()))
     except TopologyNotFound:
         return None
     # Workers that cannot start report nothing, but the positions that they were given are handed on.
     if (assignment := summary.assignment) is not None:
         component_of = Plan.decode(summary.plan).component_of
-        found |= {component_of[task] for task in assignment.positions}
+        spouts |= {component_of[task] for task in assignment.positions}
         if assignment.checkpoint is not None:
-            found |= set(spouts_of(assignment.checkpoint, summary.plan))
-    return tuple(sorted(found))
+            spouts |= set(spouts_of(assignment.checkpoint, summary.plan))
+    return tuple(sorted(spouts))
 
 
 def followers(old: Plan | None, new: Plan, adjustments: Adjustments) -> dict[str, str]:

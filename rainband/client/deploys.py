@@ -36,7 +36,7 @@ from rainband.errors import (
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.deploys import CheckLoad, CopiedEarly, CopyEarly, GetVersions, KeptVersion, LoadChecked, Versions
 from rainband.records.requests import Done, GetTopology, Submit, TakeSavepoint
-from rainband.records.spares import SPARES, AbandonDeploy, StartSpares
+from rainband.records.spares import AbandonDeploy, StartSpares
 from rainband.records.statistics import TopologySummary
 from rainband.topology.plan import Plan
 
@@ -62,16 +62,16 @@ def deploy(control: Control, request: Submit, adjustments: Adjustments, pause: C
         request = with_kept_settings(control, request)
     elif request.start_from is not None and request.start_from.plan:
         request = with_state_changes_of(Plan.decode(request.start_from.plan), request)
-    config = Plan.decode(request.plan).config
+    plan = Plan.decode(request.plan)
     wait = partial(pause, POLL_MAX_S)
     if not request.replace:
-        if config.get("topology.requirements"):
+        if plan.config.get("topology.requirements"):
             check_load(control, request.plan, None, wait)
         return _hand_over(control, request, adjustments, pause)
     token = secrets.token_hex(16)
     try:
         _await_load(control, CheckLoad(token, request.plan, begins_deploy=True, stays=not request.with_state), wait)
-        if config.get(SPARES, "never") != "never":
+        if plan.wants_spares:
             _, renamed = adjustments.checked()
             _await_load(control, StartSpares(request.name, token, renamed), wait)
         return with_fresh_savepoint(partial(_hand_over, control, request, adjustments, pause))

@@ -52,14 +52,15 @@ def fitting_form(topology: Topology, find: Callable[[], Checkpoint | None], adju
 
 def review_submit(
     control: Control, topology: Topology, replaces: bool, saved: Checkpoint | None, adjustments: Adjustments
-) -> Review:
-    """Review a submit that `replaces` the running version, or starts from a `saved` one, or neither."""
+) -> tuple[Review, Topology]:
+    """Return the review and the fitting form of a submit, which may replace a version or start from a `saved` one."""
     running = None
     if replaces:
         with contextlib.suppress(TopologyNotFound):
             running = Plan.decode(Running(topology.name, control).summary().plan)
         saved = expected_savepoint(control, topology.name)
-    return review_deploy(running, fitting_form(topology, lambda: saved, adjustments).plan, saved, adjustments)
+    topology = fitting_form(topology, lambda: saved, adjustments)
+    return review_deploy(running, topology.plan, saved, adjustments), topology
 
 
 def review_rollback(

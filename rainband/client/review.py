@@ -166,7 +166,7 @@ def moment(wall: float) -> str:
 
 def outcomes(savepoint: Checkpoint | None, plan: Plan, adjustments: Adjustments) -> list[Outcome]:
     """One for each new component, for what is dropped, and for each refusal. Raises Refused for wrong names."""
-    components = [one for _, one in sorted(plan.components.items()) if one.kind != "system"]
+    components = [component for _, component in sorted(plan.components.items()) if component.kind != "system"]
     if savepoint is None:
         return [with_step(without_predecessor(component), plan) for component in components]
     mapping = StateMapping(adjustments.apply(savepoint), plan)

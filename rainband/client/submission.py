@@ -69,8 +69,7 @@ def dry_run(
     if running is not None and not replace:
         raise TopologyExists(f"the name {topology.name} is in use", "Add --replace")
     saved = upload_start_savepoint(control, start_from, replace)
-    review = review_submit(control, topology, replace, saved, adjustments)
-    topology = fitting_form(topology, lambda: saved or running, adjustments)
+    review, topology = review_submit(control, topology, replace, saved, adjustments)
     check_names(saved or running, topology.plan, adjustments)
     if not review.refused:
         plan, bundle = pack(topology, topology.project)

@@ -91,17 +91,17 @@ def diagnose(statistics: Statistics, has_budget: bool = False, terms: Terms = US
     if parts[first] < MOST * sum(parts.values()) and _hot_task(statistics, first) is None:
         shares = {name: parts[name] / sum(parts.values()) for name in (first, others[0])}
         return _with_crossing(_few_workers(statistics, loads, shares, terms), statistics, terms)
-    found = _slow_source(spouts[first]) if first in spouts else _slow_bolt(statistics, first, loads, terms)
-    return _with_crossing(found, statistics, terms)
+    diagnosis = _slow_source(spouts[first]) if first in spouts else _slow_bolt(statistics, first, loads, terms)
+    return _with_crossing(diagnosis, statistics, terms)
 
 
-def _with_crossing(found: Diagnosis, statistics: Statistics, terms: Terms) -> Diagnosis:
+def _with_crossing(diagnosis: Diagnosis, statistics: Statistics, terms: Terms) -> Diagnosis:
     """Add to the cure of full loops that more tasks of a spout would keep its tuples in their workers, if so."""
-    if found.cause is Cause.HOT_KEY:  # its task is the limit, wherever the tuples come from
-        return found
-    is_bolt = found.cause in (Cause.SLOW_BOLT, Cause.SLOW_SINK)
-    if is_bolt and statistics.components[found.component].latency.p50_s >= CHEAP_S:
-        return found
+    if diagnosis.cause is Cause.HOT_KEY:  # its task is the limit, wherever the tuples come from
+        return diagnosis
+    is_bolt = diagnosis.cause in (Cause.SLOW_BOLT, Cause.SLOW_SINK)
+    if is_bolt and statistics.components[diagnosis.component].latency.p50_s >= CHEAP_S:
+        return diagnosis
     places: dict[str, set[tuple[str, int]]] = {name: set() for name in statistics.components}
     for task in statistics.tasks:
         places[task.component].add((task.host, task.port))
@@ -115,10 +115,10 @@ def _with_crossing(found: Diagnosis, statistics: Statistics, terms: Terms) -> Di
                 advice = f"If `{name}` can split its input, give it {workers} tasks to reduce traffic between workers"
                 advice += f" (rainband rebalance {statistics.name} -e {name}={workers})."
                 if not is_bolt:
-                    return structs.replace(found, cure=f"{advice} {found.cure}")
-                cure = re.sub(r": (rainband .*)", r" (\1).", found.cure)  # a full stop must not touch the command
-                return structs.replace(found, cure=f"{cure} {advice}")
-    return found
+                    return structs.replace(diagnosis, cure=f"{advice} {diagnosis.cure}")
+                cure = re.sub(r": (rainband .*)", r" (\1).", diagnosis.cure)  # a full stop must not touch the command
+                return structs.replace(diagnosis, cure=f"{cure} {advice}")
+    return diagnosis
 
 
 def full_places(statistics: Statistics) -> set[tuple[str, int]]:

@@ -413,9 +413,9 @@ def found_workers(root: Path) -> Iterator[FoundWorker]:
     """Every running worker whose home is directly in `root`, no matter which process started it."""
     root = root.resolve()
     for pid in psutil.pids():
-        found = _as_worker(pid, _read_command_line(pid))
-        if found is not None and found.home.parent == root:
-            yield found
+        worker = _as_worker(pid, _read_command_line(pid))
+        if worker is not None and worker.home.parent == root:
+            yield worker
 
 
 def worker_of(pid: int) -> FoundWorker | None:

@@ -109,7 +109,7 @@ def _try_rollback(view: ClusterView, asked: Question) -> Outcomes:
         tuple(review),
         plan.labels,
         *plan.without_return(),
-        would_duplicate=tuple([name for name, component in plan.components.items() if component.sink_key == ()]),
+        would_duplicate=plan.keyless_sinks,
         warnings=(*review.warnings, *review.notices),
         changed_settings=review.changed_settings,
         kept_settings=review.kept_settings,

@@ -17,24 +17,24 @@ def graph_of(plan: Plan) -> TopologyGraph:
     own = {name: component for name, component in plan.components.items() if not name.startswith("__")}
     components = {
         name: GraphComponent(
-            found.kind,
-            found.executors,
-            found.tasks,
-            {stream: declared.fields for stream, declared in found.streams.items() if not stream.startswith("__")},
-            found.type_name,
-            found.stateful,
-            found.guarantee,
+            component.kind,
+            component.executors,
+            component.tasks,
+            {stream: declared.fields for stream, declared in component.streams.items() if not stream.startswith("__")},
+            component.type_name,
+            component.stateful,
+            component.guarantee,
             dict(plan.resources.get(name, {})),
-            found.sink_key is not None,
-            is_helper=is_helper(found),
-            waits=found.waits,
+            component.sink_key is not None,
+            is_helper=is_helper(component),
+            waits=component.waits,
         )
-        for name, found in own.items()
+        for name, component in own.items()
     }
     edges = [
         GraphEdge(source.component, source.stream, name, grouping_of(source))
-        for name, found in own.items()
-        for source in found.inputs
+        for name, component in own.items()
+        for source in component.inputs
         if source.component in own
     ]
     return TopologyGraph(components, tuple(edges), plan.steps)

@@ -19,15 +19,10 @@ from rainband.records.deploys import CheckLoad, LoadResult
 from rainband.records.heartbeats import ErrorRecord, HeartbeatReply, SupervisorHeartbeat
 from rainband.records.placement import Assignment
 from rainband.records.spares import SPARES, SpareOrder, StartSpares
-from rainband.topology.plan import Plan
 
 ABANDONED_S = 10.0  # without a request of the client, outside the pause
 UNANSWERED_S = 5.0  # a supervisor of an earlier release ignores the order
 SLOW_IMPORT_S = 3.0
-
-
-def wants_spares(plan: Plan) -> bool:
-    return plan.config.get(SPARES, "never") != "never"
 
 
 @dataclass
@@ -95,7 +90,7 @@ class Preparations:
 
     def is_rebalance_ready(self, old: TopologyEntry, new: TopologyEntry, now: float) -> bool:
         """Order the spares of a rebalance. Returns whether each has loaded or failed."""
-        if not wants_spares(new.plan):
+        if not new.plan.wants_spares:
             return True
         if old.name not in self._by_name:
             token = f"rebalance:{self._topologies.epoch}:{old.name}:{now}"
@@ -151,7 +146,7 @@ class Preparations:
         preparation.new_id = entry.topology_id
         preparation.asked_at = now
         preparation.check_host = ""
-        if preparation.import_s > SLOW_IMPORT_S and not wants_spares(entry.plan):
+        if preparation.import_s > SLOW_IMPORT_S and not entry.plan.wants_spares:
             text = (
                 f"the code of {entry.name} takes {preparation.import_s:.1f} s to import, which pauses its results in "
                 f"each deploy. To import it while the old workers still run, set {SPARES}=planned"

@@ -28,7 +28,7 @@ from rainband.nimbus.deploys.early_copies import EarlyCopies
 from rainband.nimbus.deploys.error_memory import describe_deploy
 from rainband.nimbus.deploys.handover import handed_on
 from rainband.nimbus.deploys.lifecycle import Phase, TopologyAction, TopologyEvent
-from rainband.nimbus.deploys.preparations import Preparations, wants_spares
+from rainband.nimbus.deploys.preparations import Preparations
 from rainband.nimbus.entries import TopologyEntry
 from rainband.nimbus.placement import assignments
 from rainband.nimbus.reporting.tallies import inherited
@@ -67,7 +67,7 @@ class Transitions:
         known = self._topologies.by_id[entry.topology_id]
         status, action = known.entry.step(event)
         assert action is TopologyAction.START_WAIT
-        starts_spares = wants_spares(entry.plan) and entry.assignment is not None
+        starts_spares = entry.plan.wants_spares and entry.assignment is not None
         if event is TopologyEvent.REBALANCE and (starts_spares or self._copies.is_worth(entry)):
             status, _ = known.entry.step(TopologyEvent.COPY)
             self._write(known, entry.with_row(status=status, remaining_s=PLACE_AGAIN_S, pause_s=wait_s), *also)

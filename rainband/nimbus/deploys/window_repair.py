@@ -86,7 +86,7 @@ def advise_repair(entry: TopologyEntry, blame: Blame | None, late_for: set[str])
         f"A replay may be too late for {results}. To recompute all results since version {version + 1} was deployed, "
         f"restore the code and state of version {version} (rainband rollback {entry.name} --with-state --to {version})."
     )
-    if appending := [f"`{sink.id}`" for sink in old_plan.components.values() if sink.sink_key == ()]:
+    if appending := [f"`{name}`" for name in old_plan.keyless_sinks]:
         advice += f" These sinks would get duplicates: {', '.join(appending)}."
     return WindowRepair(advice, rollback_to=version, is_fixed=blame.last_version != entry.row.version)
 

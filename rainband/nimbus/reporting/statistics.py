@@ -114,7 +114,7 @@ class TopologyStatistics:
         rates = Rates(
             entry, own, [(slot, heard.recent) for slot, heard in self.reports.newest.items() if heard.present]
         )
-        found = Statistics(
+        report = Statistics(
             name=entry.row.name,
             topology_id=entry.topology_id,
             status=entry.shown_status,
@@ -147,14 +147,14 @@ class TopologyStatistics:
             edges=rates.edges(self._edges()),
             **rates.fields(),
         )
-        found = with_tallies(found, summed([entry.row.tallies, self.tallies(entry, own)]), entry.plan)
-        if late_for := {name for component in found.components.values() for name in component.replays_late_for}:
+        report = with_tallies(report, summed([entry.row.tallies, self.tallies(entry, own)]), entry.plan)
+        if late_for := {name for component in report.components.values() for name in component.replays_late_for}:
             repair = advise_repair(entry, self.blame(entry, uptime_s), late_for)
-            found = msgspec.structs.replace(found, window_repair=repair)
-        still = standstill(found.components) if found.status is TopologyStatus.ACTIVE and not found.drained else ""
+            report = msgspec.structs.replace(report, window_repair=repair)
+        still = standstill(report.components) if report.status is TopologyStatus.ACTIVE and not report.drained else ""
         has_budget = entry.plan.config.get("topology.state.memory.mb") is not None
-        diagnosis = diagnose(found, has_budget, terms_of(entry.plan, find_refusal))
-        return msgspec.structs.replace(found, diagnosis=diagnosis, standstill=still)
+        diagnosis = diagnose(report, has_budget, terms_of(entry.plan, find_refusal))
+        return msgspec.structs.replace(report, diagnosis=diagnosis, standstill=still)
 
     def tallies(self, entry: TopologyEntry, totals: Iterable[TaskCount] | None = None) -> dict[str, Tally]:
         """The rows that were given up, without those in the topology's row (see `tallies.py`)."""
