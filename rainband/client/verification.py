@@ -83,13 +83,20 @@ def undo(running: Running, before: Plan, renamed: Mapping[str, str], *, has_drop
     The current state is better, because sinks then repeat nothing. But it lacks what the deploy has dropped.
     """
     failed, back = Plan.decode(running.summary().plan), {new: old for old, new in renamed.items()}
-    added = [name for name in failed.components if back.get(name, name) not in before.components]
+    earlier_states = {name: component.states for name, component in before.components.items()}
+    added = [
+        name
+        for name, component in failed.components.items()
+        if back.get(name, name) not in before.components
+        # Dropping a whole bolt would also drop a state that has moved into it.
+        if not any(f"{name}.{state}" in back for state in component.states)
+    ]
     added += [
         f"{name}.{state}"
         for name, component in failed.components.items()
         for state in component.states
         if name not in added and f"{name}.{state}" not in back
-        if state not in before.components[back.get(name, name)].states
+        if state not in earlier_states.get(back.get(name, name), {})
     ]
     if not has_dropped:
         try:

@@ -1,13 +1,16 @@
-"""When a deploy fails its verification, and how many rows are blamed on it."""
+"""When a deploy fails its verification, how many rows are blamed on it, and how it is undone."""
 
 from types import SimpleNamespace
 
 import pytest
 
-from rainband.client.verification import count_blamed_rows, only_failures, watch
-from rainband.errors import NotReached
+from kit.parts import ReliableNumbers
+from rainband import LocalCluster, State, StatefulBolt, TopologyBuilder
+from rainband.client.verification import count_blamed_rows, only_failures, undo, watch
+from rainband.errors import NotReached, Refused
 from rainband.records.health import Finding, Verdict
 from rainband.records.heartbeats import ErrorRecord
+from rainband.topology.plan import ComponentPlan, Plan
 
 
 def finding(rows, rollback_to=1):
@@ -74,3 +77,73 @@ def test_retries_and_older_errors_are_not_blamed(errors, changes, rows):
     components = {name: SimpleNamespace(kind=kind, errors=50) for name, kind in kinds.items()}
     totals = {"checkpoints": None, "failed": 100, "replayed": 60} | changes
     assert count_blamed_rows([finding(90)], SimpleNamespace(components=components, **totals), errors) == rows
+
+
+def plan_with(**states):
+    bolts = [
+        ComponentPlan(name, "bolt", {}, (), 1, 1, 64, states=dict.fromkeys(states[name], False)) for name in states
+    ]
+    return Plan("job", {bolt.id: bolt for bolt in bolts})
+
+
+class Deployed:
+    """Its rollback returns the options that it has got."""
+
+    def __init__(self, plan, fits=True):
+        self.plan = plan
+        self.fits = fits
+
+    def summary(self):
+        return SimpleNamespace(plan=self.plan.encode())
+
+    def _roll_back(self, **options):
+        if not self.fits and not options.get("with_state"):
+            raise Refused("the state does not fit")
+        return options
+
+
+@pytest.mark.parametrize(
+    ("states", "renamed", "dropped"),
+    [
+        ({"count": "ab", "new": "a"}, {}, ["count.b", "new"]),
+        ({"tally": "ab"}, {"count": "tally"}, ["tally.b"]),
+        ({"count": "bc"}, {"count.a": "count.b"}, ["count.c"]),
+        ({"count": "", "new": "ab"}, {"count.a": "new.b"}, ["new.a"]),
+    ],
+)
+def test_an_undo_reverses_renames_and_drops_only_what_the_deploy_has_added(states, renamed, dropped):
+    options, went_back = undo(Deployed(plan_with(**states)), plan_with(count="a"), renamed, has_dropped=False)
+    adjustments = options.pop("adjustments")
+    assert (sorted(adjustments.drop_state), options, went_back) == (dropped, {"undoes_submit": True}, False)
+    assert adjustments.rename_state == {new: old for old, new in renamed.items()}
+
+
+@pytest.mark.parametrize(("has_dropped", "fits"), [(True, True), (False, False)])
+def test_an_undo_returns_to_the_earlier_state_if_the_current_one_will_not_do(has_dropped, fits):
+    plan = plan_with(count="a")
+    options, went_back = undo(Deployed(plan, fits), plan, {}, has_dropped=has_dropped)
+    assert (options, went_back) == ({"with_state": True, "undoes_submit": True}, True)
+
+
+class Count(StatefulBolt):
+    rows = State(0)
+
+    def execute(self, tup):
+        self.rows += 1
+
+
+def test_an_undo_brings_back_a_state_that_has_moved_to_a_new_bolt():
+    def build(name):
+        builder = TopologyBuilder("job")
+        builder.set_spout("numbers", ReliableNumbers(3))
+        builder.set_bolt(name, Count()).global_grouping("numbers")
+        return builder.create_topology()
+
+    before = build("count")
+    renamed = {"count.rows": "tally.rows"}
+    with LocalCluster(virtual_clock=True) as cluster:
+        cluster.submit(before).wait_drained(30)
+        running = cluster.submit(build("tally"), replace=True, rename_state=renamed)
+        assert running.state("tally") == {"rows": 3}
+        _, went_back = undo(running, before.plan, renamed, has_dropped=False)
+        assert (running.state("count"), went_back) == ({"rows": 3}, False)
