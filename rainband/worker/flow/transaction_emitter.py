@@ -125,8 +125,9 @@ class TransactionEmitter(BoltEmitter):
                 self.check_cycle(target, out)
             self.hold_for(target, row, out, credited)
         out.emitted += 1
-        out.sent_copies += len(picked)
-        self.copies.append((out, len(picked)))
+        if out.single is None:  # otherwise `drop` counts the held emit itself
+            out.sent_copies += len(picked)
+            self.copies.append((out, len(picked)))
         return tuple([target.task for target, _ in picked])
 
     def hold_for(self, target: Target, row: tuple[object, ...] | None, out: OutputStream, credited: bool) -> HeldEmit:
