@@ -630,3 +630,57 @@ def test_a_message_larger_than_allowed_is_dropped_and_counted() -> None:
     world.settle()
     assert world.payloads(B, A)[DATA] == [b"next"]
     assert world.links[B].counters()["frames_broken"] == 1
+
+
+def batch(sender, receiver, receipt=0):
+    return frames.build(frames.BATCH, TOPOLOGY, sender, receiver, 1, receipt, [frames.record(DATA, 1, False), b"x"])
+
+
+def hello(sender, receiver, address):
+    return frames.build(frames.HELLO, TOPOLOGY, sender, receiver, 0, 0, [frames.hello_body(address, True)])
+
+
+def test_a_caller_becomes_the_peer_only_by_naming_this_process():
+    world = pair()
+    world.take(A, hello(33, 10, B))
+    world.take(A, batch(33, 10))
+    assert (world.links[A].link(B).peer, world.got[A]) == (22, [])
+    world.take(A, batch(33, 11))
+    assert (world.links[A].link(B).peer, world.got[A]) == (33, [(DATA, B, b"x")])
+
+
+def test_the_death_of_an_unknown_predecessor_leaves_the_link_alone():
+    links = pair().links[A]
+    assert (links.peer_died(B, 20), links.link(B).peer) == (None, 22)
+
+
+@pytest.mark.parametrize(("sender", "address"), [(33, A), (22, C)], ids=["ours", "a second one"])
+def test_a_hello_from_an_impossible_address_makes_no_link(sender, address):
+    links = pair().links[A]
+    links.receive(hello(sender, 11, address), 1.0)
+    assert [link.address for link in links.links()] == [B]
+
+
+def test_a_frame_for_a_predecessor_is_answered_with_a_hello():
+    world = pair()
+    world.take(A, batch(22, 10))
+    assert frames.parse(world.links[A].link(B).next_frame()).kind == frames.HELLO
+
+
+def test_a_worker_that_refuses_tuples_takes_their_receipt_but_none_for_unsent_frames():
+    world = pair()
+    world.links[A].accepts_tuples = False
+    link = world.links[A].link(B)
+    link.send(DATA, b"x")
+    world.links[A].flush(world.now, world.networks[A])
+    for receipt, is_idle in (2, False), (1, True):
+        world.take(A, batch(22, 11, receipt))
+        assert (link.idle, world.got[A]) == (is_idle, [])
+
+
+def test_even_a_fenced_peer_can_fence_this_process_but_only_at_its_address():
+    world = pair()
+    world.links[A].drop(B)
+    assert world.links[A].receive(frames.peer_died(TOPOLOGY, 22, C, 11, 11), 1.0) == []
+    (event,) = world.links[A].receive(frames.peer_died(TOPOLOGY, 22, A, 11, 11), 1.0)
+    assert isinstance(event, FencedByPeer)

@@ -18,10 +18,11 @@ from hypothesis import given, settings
 from pyarrow import parquet
 
 from kit.sinks import BATCHES, FAULTS_S, Colour, Item, prepared, reads_back, tuples, write_values, writing
-from rainband import InvalidTopology, LocalCluster, ReliableSpout, Sink, TopologyBuilder, UsageError, run_bolt
+from rainband import Batch, InvalidTopology, LocalCluster, ReliableSpout, Sink, TopologyBuilder, UsageError, run_bolt
 from rainband.formats import Csv, Json, Lines, MessageEncoder, Parquet, Raw
 from rainband.sinks import FileSink, PrintSink
 from rainband.sinks.folders import LocalFolder
+from rainband.sinks.staging import Stage, staged_in
 from rainband.testing import check_sink
 
 NOON = datetime(2026, 3, 1, 12, tzinfo=UTC)
@@ -282,3 +283,32 @@ def test_a_kill_waits_until_staged_rows_are_published(keeps_state, tmp_path):
         assert len(SlowCommits.staged) > len(SlowCommits.published) == 0
         running.kill(wait_s=30, savepoint=tmp_path / "last" if keeps_state else None)
         assert SlowCommits.published == SlowCommits.staged
+
+
+def stage_batches(folder, sink, task_index, *names):
+    stage = Stage(LocalFolder(folder), sink, task_index, 4)
+    for batch in map(Batch, names):
+        stage.turn_to(batch.writer)
+        stage.add(batch, [])
+    return stage
+
+
+def test_a_task_adopts_only_its_share_of_what_its_own_sink_has_staged(tmp_path):
+    stage_batches(tmp_path, "sink", 3, "former-1")
+    stage_batches(tmp_path, "sink", 0, "sibling-1")
+    stage_batches(tmp_path, "other", 1, "foreign-1")
+    Stage(LocalFolder(tmp_path), "sink", 1, 2).adopt()
+    assert sorted(staged_in(LocalFolder(tmp_path))) == ["foreign-1", "sibling-1"]
+
+
+def test_a_new_writer_publishes_the_batches_of_the_last_and_has_its_own_numbers(tmp_path):
+    stage = stage_batches(tmp_path, "sink", 0, "old-9", "new-1")
+    assert (staged_in(stage.folder), stage.has_published(Batch("new-2"))) == (["new-1"], False)
+
+
+def test_a_staged_batch_that_is_gone_is_lost_unless_a_successor_has_published_it(tmp_path):
+    former = stage_batches(tmp_path, "sink", 0, "w-1", "w-2")
+    (tmp_path / ".staged" / ".w-2").rename(tmp_path / ".staged" / ".other-2")
+    assert former.lost_batches() == 1
+    stage_batches(tmp_path, "sink", 0, "w-2").roll()
+    assert former.lost_batches() == 0

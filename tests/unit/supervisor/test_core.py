@@ -8,6 +8,7 @@ import msgspec
 import pytest
 
 from rainband.host.messages import Assign, CheckpointDone, PeerDied, PeerLoading
+from rainband.records.checkpoints import Checkpoint, PacedCheckpoint
 from rainband.records.heartbeats import HeartbeatReply, HeartbeatWanted
 from rainband.records.placement import Assignment, Executor, Placement, Slot, TopologyStatus
 from rainband.records.questions import AskStacks
@@ -164,3 +165,56 @@ def test_processes_of_a_deploy_end_when_nimbus_stays_silent(made: SupervisorCore
     assert (made.staying_checks, made.spare_orders) == (("t",), (SpareOrder("t"),))
     made.expire_orders(100.0 + made.times.lease_s)
     assert (made.staying_checks, made.spare_orders) == ((), ())
+
+
+def test_a_new_epoch_is_saved_and_reported_even_without_new_work(made):
+    made.answered(reply(), 0.0)
+    assert made.heartbeat("host", 1, ()).cluster_id == ""
+    wc = assigned(5, 1)
+    made.answered(reply(wc), 0.0)
+    assert made.answered(reply(wc, epoch=2), 1.0) == [core.ForgetReported(), core.SaveMemory()]
+    beat = made.heartbeat("host", 1, ())
+    assert (beat.cluster_id, beat.leader, beat.known) == ("cluster", ("cluster", 2), {"wc": (wc.epoch, 5)})
+
+
+@pytest.mark.parametrize("is_answered", [False, True])
+def test_the_lease_under_another_supervisor_must_be_unbroken(made, is_answered):
+    made.answered(reply(assigned(1, 1)), 0.0)
+    made.unanswered("replaced", True, 1.0)
+    if is_answered:
+        made.answered(reply(assigned(1, 1)), 2.0)
+    else:
+        made.unanswered("silence", False, 2.0)
+    assert core.RemoveAssignment("wc") not in made.unanswered("replaced", True, 100.0)
+
+
+def test_state_is_released_only_by_a_nimbus_that_knows_its_topology(made):
+    for unknown, ended in ((), ()), (("wc",), ()), ((), ("wc",)):
+        made.answered(reply(assigned(1, 1)), 0.0)
+        actions = made.answered(msgspec.structs.replace(reply(), unknown=unknown, ended=ended), 1.0)
+        assert (made.unclaimed(["wc"]), core.MarkEnded("wc") in actions) == (set(unknown), bool(ended))
+
+
+def test_the_home_of_a_predecessor_is_needed_until_the_worker_runs(made, shell):
+    wc = msgspec.structs.replace(assigned(1, 1), checkpoint=Checkpoint(1, 0, (), taken_from="old"))
+    actions = made.answered(reply(wc), 0.0)
+    shell.slots[1].slot = SlotState(1, wanted="wc")
+    assert made.needed() == {"wc", "old"}
+    shell.do(actions)
+    assert made.needed() == {"wc"}
+
+
+def test_confirmations_and_deaths_stay_within_their_topology(made, shell):
+    shell.do(made.answered(reply(assigned(1, 1)), 0.0))
+    paced = PacedCheckpoint(0, 7, 0.1)
+    assert made.pushed(HeartbeatWanted("wc", checkpoint=paced), 1.0) == [core.SendToWorker(1, paced)]
+    made.worker_died(1, "wc", 77, 5.0)
+    assert made.worker_greeted(2, "other", 6.0) == []
+
+
+def test_a_confirmation_names_the_files_that_the_worker_must_keep_or_rewrite(made, shell):
+    answer = reply(assigned(1, 1))
+    shell.do(made.answered(answer, 0.0))
+    files = {"state_wanted": {"wc": ("a",)}, "copying": ("wc",), "damaged": {"wc": ("b",)}}
+    actions = made.answered(msgspec.structs.replace(answer, checkpoints={"wc": 7}, **files), 1.0)
+    assert actions[-1] == core.SendToWorker(1, CheckpointDone(7, ("a",), True, ("b",)))

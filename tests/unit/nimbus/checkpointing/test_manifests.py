@@ -21,8 +21,8 @@ from rainband.cluster.memory_store import MemoryStore
 from rainband.cluster.savepoint_folder import SavepointFolder
 from rainband.errors import Refused
 from rainband.messaging.rpc import error_of
-from rainband.nimbus.checkpointing.manifest_writer import ManifestWriter
-from rainband.nimbus.checkpointing.manifests import CHECK_S, WRITE_S
+from rainband.nimbus.checkpointing.manifest_writer import ManifestWriter, has_gone_on
+from rainband.nimbus.checkpointing.manifests import CHECK_S, WRITE_S, WriteResult
 from rainband.nimbus.core import NimbusCore
 from rainband.records.backups import GetBackup
 from rainband.records.checkpoints import FORMAT, Checkpoint, CheckpointPart, PassPart
@@ -445,3 +445,49 @@ def test_nimbus_does_not_create_a_folder_that_may_be_unmounted(old):
     shutil.rmtree(old.checkpoint(1).url)
     assert old.check_folder() == []
     assert not Path(old.url).exists()
+
+
+def test_the_manifest_of_a_former_leader_confirms_nothing(old):
+    stale = old.checkpoint(1, stores_manifest=False).core.checkpoints.manifests.due(old.now)
+    old.lead()
+    old.core.checkpoints.manifests.due(old.now)
+    old.finish(stale)
+    assert old.confirmed() is None
+
+
+def test_failed_manifests_back_off_and_each_outage_is_one_gap(old):
+    manifests = old.core.checkpoints.manifests
+    for gap in 1, 2:
+        old.checkpoint(gap, stores_manifest=False)
+        start = 100 * gap
+        tries = []
+        for second in range(7):
+            for write in manifests.due(start + second):
+                tries.append(second)
+                manifests.finished(WriteResult(write.manifest, "down"), start + second)
+        assert (tries, old.assignment.gap_mark[-2:]) == ([0, 1, 3], f"-{gap}")
+        for _ in range(2):  # the first ends the gap, and the second records that
+            old.finish(manifests.due(start + 7))
+        assert old.confirmed() == gap
+
+
+def test_a_pending_manifest_does_not_withhold_a_start_from_an_earlier_checkpoint(old):
+    old.checkpoint(1).report(ended_generation=0)
+    old.checkpoint(2, stores_manifest=False)
+    (assignment,) = old.call(heartbeat(known={old.assignment.topology_id: (0, 0)})).assignments
+    assert (assignment.checkpoint.number, old.confirmed()) == (1, None)
+
+
+@pytest.mark.parametrize("doubt", ["gap", "damaged", "deleted"])
+def test_a_run_may_have_gone_on_unless_its_manifest_proves_otherwise(old, doubt):
+    (manifest,) = old.checkpoint(1).run.glob("manifest-*")
+    assert not has_gone_on(old.url, old.run.name, 1)
+    if doubt == "gap":
+        old.checkpoint(2, stores_manifest=False).core.checkpoints.manifests.due(old.now)
+        old.core.checkpoints.manifests.due(old.now + WRITE_S)
+        old.store_mark()
+    elif doubt == "damaged":
+        manifest.write_bytes(b"?")
+    else:
+        manifest.unlink()
+    assert has_gone_on(old.url, old.run.name, 1)

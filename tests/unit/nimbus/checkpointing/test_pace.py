@@ -8,7 +8,7 @@ from rainband.cluster.memory_store import MemoryStore
 from rainband.errors import StoreError
 from rainband.nimbus.core import NimbusCore
 from rainband.records.checkpoints import CheckpointPart, PacedCheckpoint, PassPart
-from rainband.records.requests import Deactivate, GetCheckpoints, Submit
+from rainband.records.requests import Deactivate, Done, GetCheckpoints, Submit
 from rainband.topology.plan import ComponentPlan, InputPlan, Plan, StreamPlan
 
 
@@ -123,3 +123,25 @@ def test_a_checkpoint_that_the_store_refuses_is_not_confirmed(monkeypatch):
     cluster = Cluster()
     monkeypatch.setattr(MemoryStore, "write", refuse)
     assert (cluster.pass_parts(1), cluster.stored()) == ({}, [])
+
+
+@pytest.mark.parametrize(("is_damaged", "restored"), [(False, 40), (True, 3)])
+def test_only_damage_takes_a_new_generation_back_to_the_previous_chain(is_damaged, restored):
+    cluster = Cluster(workers=1)
+    cluster.pass_parts(3)
+    cluster.pass_parts(40)
+    worker = beat(cluster.assignments[0].topology_id, ended_generation=0, is_damaged=is_damaged)
+    (assignment,) = cluster.handle(heartbeat("s0", worker, ports=(6700,))).assignments
+    assert (assignment.checkpoint.number, assignment.checkpoint.parts[0].number) == (40, restored)
+
+
+def test_a_checkpoint_from_heartbeats_is_announced_to_the_other_hosts_at_once():
+    cluster = Cluster()
+    cluster.report(1, [0.0, 0.0])
+    cluster.core.tick(0.0)
+    cluster.report(2, [0.0, 0.0])
+    assert cluster.assignments[0].slots()[0].supervisor in cluster.core.tick(0.0)
+
+
+def test_a_late_part_of_a_removed_topology_is_ignored():
+    assert Cluster().handle(PassPart("s0", 1, "gone-1-1", 6700, CheckpointPart(1, 0, (), ()))) == Done()

@@ -269,3 +269,12 @@ def test_a_repaired_topology_leaves_the_slots_that_another_has_got_meanwhile():
     cluster.run(2)
     assert cluster.entry("other").slots == slots
     assert len(cluster.entry().slots - slots) == 2
+
+
+def test_stored_positions_do_not_count_without_the_dead_letters_that_they_have_passed():
+    cluster = Cluster()
+    cluster.run(1, a={"positions": {SPOUT: b"stored", -SPOUT: b"letters"}})
+    assert cluster.core._topologies.find("wc").stored_positions
+    cluster.store.write(cluster.core.epoch, [Put(f"letters/{cluster.entry().topology_id}", b"?")])
+    cluster.restart()
+    assert cluster.core._topologies.find("wc").positions == {}

@@ -9,6 +9,7 @@ from rainband.checkpoints.files import SINK
 from rainband.checkpoints.snapshot import Restoring, Snapshot
 from rainband.state.pickles import Reducers
 from rainband.topology.tuples import Source, Tuple
+from rainband.worker.batches.early_writes import EarlyWrites
 from rainband.worker.bolts.sinks import MOVED
 
 SOURCE = Source("numbers", "default", 1, ("n",))
@@ -57,12 +58,23 @@ class Table:
         self.processor.confirm(number)
         return self.rows
 
+    def advance(self, seconds, *rows):
+        if rows:
+            self.processor.gathered.add([Tuple((row,), SOURCE) for row in rows])
+        self.processor.task.run_queue.now += seconds
+        self.processor.write_next()
+        return self.rows
+
+
+class Staging(Unused):
+    publish_staged_s = 100
+
 
 @pytest.fixture
-def table():
+def table(request):
     builder = TopologyBuilder("job")
     builder.set_spout("numbers", ReliableNumbers(0), config={"topology.spout.ack": "processed"})
-    builder.set_bolt("sink", Unused()).global_grouping("numbers")
+    builder.set_bolt("sink", getattr(request, "param", Unused)()).global_grouping("numbers")
     with LocalCluster(virtual_clock=True) as cluster:
         cluster.submit(builder.create_topology()).wait_drained(30)
         (worker,) = cluster.do(lambda engine: engine.running_workers())
@@ -153,3 +165,57 @@ def test_a_gathered_tuple_releases_its_tree_but_its_dead_letter_still_names_the_
     table.save(10)
     table.confirm(10)
     assert table.processor.task.run_queue.dead_lettered == {8}
+
+
+def test_early_writes_begin_after_the_first_checkpoint_and_keep_their_gap(table):
+    table.processor.early = EarlyWrites(0, gap_s=2.0)
+    assert table.advance(5, 1) == []
+    table.save(10)
+    assert table.advance(5) == []
+    assert table.confirm(10) == [1]
+    table.confirm(3)
+    assert table.advance(0, 2) == [1, 2]
+    assert table.advance(1, 3) == [1, 2]
+    table.save(11)
+    assert table.advance(0) == [1, 2, 3]
+
+
+def test_the_rest_of_an_early_batch_needs_a_checkpoint_only_if_it_was_saved(table):
+    table.processor.early = EarlyWrites(0, gap_s=0.0)
+    table.save(10, 1, BAD)
+    assert (table.confirm(10), table.processor.wants_checkpoint) == ([], True)
+    table.save(11)
+    assert not table.processor.wants_checkpoint
+    table.confirm(11)
+    assert table.advance(0, 2, BAD) == [1, 2]
+
+
+@pytest.mark.parametrize("table", [Staging], indirect=True)
+def test_later_writes_do_not_postpone_publishing_and_an_ending_sink_publishes_each_write(table):
+    table.processor.publish = lambda: table.rows.append("published")
+    for number in 10, 11:
+        table.save(number, number)
+        table.confirm(number)
+        assert table.processor.waits_for_end
+        table.advance(60)
+    assert (table.rows, table.processor.waits_for_end) == ([10, 11, "published"], False)
+    table.processor.stop_staging()
+    table.save(12, 12)
+    assert table.confirm(12)[3:] == [12, "published"]
+
+
+@pytest.mark.parametrize("table", [Staging], indirect=True)
+def test_a_failed_publish_holds_up_the_end_and_a_kill_retries_it_at_once(table):
+    processor = table.processor
+    processor.publish = lambda: table.write([], "published")
+    table.save(10, 1)
+    table.confirm(10)
+    assert "staged" not in processor.report(0.0)
+    table.is_down = True
+    processor.end(None)
+    assert (processor.is_complete, processor.waits_for_end) == (False, False)
+    assert "down" in processor.report(0.0)["staged"]
+    table.is_down = False
+    processor.stop_staging()
+    assert (processor.is_complete, processor.failures, table.names[1:]) == (True, 0, ["published"] * 2)
+    assert "staged" not in processor.report(0.0)
