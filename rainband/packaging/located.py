@@ -7,6 +7,7 @@ import importlib.util
 import sys
 import sysconfig
 from dataclasses import dataclass
+from functools import cache
 from importlib.machinery import ModuleSpec, PathFinder
 from pathlib import Path
 
@@ -109,5 +110,9 @@ def is_installed(path: Path) -> bool:
     """Whether a file belongs to Python or to an installed package. Such files must be on every host already."""
     if not {"site-packages", "dist-packages"}.isdisjoint(path.parts):  # also the user's, and the system's
         return True
-    names = ("stdlib", "platstdlib", "purelib", "platlib")
-    return any(Path(sysconfig.get_path(name)).resolve() in path.parents for name in names)
+    return not _find_library_folders().isdisjoint(path.parents)
+
+
+@cache
+def _find_library_folders() -> set[Path]:
+    return {Path(sysconfig.get_path(name)).resolve() for name in ("stdlib", "platstdlib", "purelib", "platlib")}

@@ -69,7 +69,8 @@ def import_folders(root: Path, uploaded: Collection[str]) -> list[str]:
     """The folders inside `root` from which this process imports `uploaded` files, such as src, relative to `root`."""
     root = root.resolve()
     # An editable install may find its packages without an entry in sys.path.
-    files = {name: Path(str(getattr(module, "__file__", ""))) for name, module in sys.modules.copy().items()}
+    top_level = {name: module for name, module in sys.modules.copy().items() if "." not in name}
+    files = {name: Path(str(getattr(module, "__file__", ""))) for name, module in top_level.items()}
     homes = sorted({file.parent.parent for name, file in files.items() if file.parts[-2:] == (name, "__init__.py")})
     places = dict.fromkeys(place.resolve() for place in (*map(Path, sys.path), *homes))
     inside = [place.relative_to(root).as_posix() for place in places if root in place.parents]
