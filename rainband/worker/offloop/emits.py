@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable, Iterable, Sequence
+from itertools import islice
 from typing import Any
 
 from rainband.errors import EmitRefused
@@ -119,6 +120,7 @@ class OffLoopEmitter:
                 count += 1
             return count
         listed = list(rows)
+        names = list(islice(names, len(listed)))
         for number, values in enumerate(listed):
             try:
                 self.emit(values, stream=stream, message_id=names[number])

@@ -10,6 +10,7 @@ import pytest
 
 from kit.bench import Bench, placing
 from kit.parts import Numbers, Pass, ReliableNumbers, Sink
+from rainband import run_topology
 from rainband.clock import Clock
 from rainband.records.placement import Slot, TopologyStatus
 from rainband.topology.builder import TopologyBuilder
@@ -461,3 +462,18 @@ def test_a_bolt_whose_calls_do_not_come_back_is_named_once_with_where_it_waits()
     stack = worker.offloop.runner_of[made.task].stack("forgets")
     assert "in execute" in stack
     assert "in answer" in stack
+
+
+class GeneratedIds(Spout):
+    outputs = ("n",)
+
+    async def next_tuple(self):
+        self.emit_many([[1], [2]], message_ids=(name for name in "ab"))
+        self.finish()
+
+
+def test_message_ids_may_come_from_a_generator_as_on_the_loop():
+    builder = TopologyBuilder("ids")
+    builder.set_spout("numbers", GeneratedIds())
+    builder.set_bolt("pass", Pass()).shuffle_grouping("numbers")
+    assert sorted(run_topology(builder.create_topology()).acked("numbers")) == ["a", "b"]
