@@ -16,7 +16,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 import rainband.build
-from kit import bench, costs, leaks
+from kit import bench, costs, extended, leaks
 from kit.settled import assert_settled
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -29,6 +29,7 @@ settings.load_profile("any machine")
 
 def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.register(costs)
+    config.pluginmanager.register(extended)
     config.pluginmanager.register(leaks)
     gc.set_threshold(10_000)  # as the command line does
 

@@ -45,10 +45,6 @@ MYPY = Stage("mypy", f"{BIN}/mypy")
 KILL = "tests/integration/test_exactly_once.py::test_counts_are_exact_whatever_is_killed"
 IN_PROCESS = "tests/examples tests/unit"
 REAL_PROCESSES = "tests/faults tests/integration"
-QUICK_STORES = (
-    "tests/stores/quick tests/stores/test_cassandra.py::test_kills_and_deploys"
-    " tests/stores/test_mongodb.py::test_each_row_once_although_workers_and_server_die"
-)
 
 BEAM = (
     f"env RAINBAND_EXPECT={expected_build()} PYTEST_DISABLE_PLUGIN_AUTOLOAD=1 PYTHONPATH=tests"
@@ -86,9 +82,18 @@ def beams_own(modules: list[str]) -> str:
     return " ".join([BEAMS_OWN, *(f"apache_beam.{name}" for name in modules)])
 
 
+def list_extended() -> str:
+    """Return the extended tests as arguments. Pytest then fails if the list names a test that no longer exists."""
+    lines = (ROOT / "tests" / "extended.txt").read_text().splitlines()
+    return shlex.join(f"tests/{line}" for line in lines if line and not line.startswith("#"))
+
+
+BEAMS_QUICK = [f"transforms.{name}_test" for name in ("userstate", "sideinputs", "window")]
 KUBELET_TOOLS = "kubernetes-server=1.34 kubernetes-node=1.34 kubernetes-client=1.34"
 KUBELET_TOOLS += " kubernetes-helm etcd coredns docker-compose"
 OPTIONAL = {
+    "extended": f"""{BUILT} -n {JOBS + 1} --dist loadfile -m 'not (slow and faults)' {list_extended()}
+        make .venv/beam/made; {beams_own(BEAMS_QUICK)} -k 'not with_sdf'""",
     "stores": f"make .venv/stores; {LONG} {BUILT} {BY_FILE} --timeout=1800 tests/stores",
     "models": f"make .venv/models; {BUILT} --timeout=1200 tests/models",
     "beam": f"""make .venv/beam/made; {BEAM} tests/beam
@@ -121,25 +126,22 @@ def quick() -> list[Step]:
 
 def full() -> list[Step]:
     """Tests with real processes often wait, so the stages that only compute run beside them."""
-    real = f"{BUILT} -n {JOBS + 1} --dist loadfile -m 'not (slow and faults)' {REAL_PROCESSES} {QUICK_STORES}"
+    selection = f"-m 'not extended and not (slow and faults)' --deselect {KILL} {REAL_PROCESSES} tests/stores/quick"
+    waiting = Stage("real processes", f"{BUILT} -n {JOBS + 1} --dist loadfile {selection}")
     patient = "--timeout=2400"
-    beams_quick = [f"transforms.{name}_test" for name in ("userstate", "sideinputs", "window")]
-    waiting = [
-        Stage("real processes", f"{real} --deselect {KILL}"),
-        Stage("Beam, our tests", f"{BEAM} -m 'not slow' tests/beam"),
-    ]
+    # Each is one process, because every xdist worker collects all tests again. The longest start first.
     # With a lower priority than this, one long simulation could wait for the cores until it times out.
     computing = [
-        Stage("slow tests", f"nice -n 5 {BUILT} {BY_TEST} {patient} -m slow {IN_PROCESS}"),
+        Stage("slow tests", f"nice -n 5 {BUILT} {patient} -m 'slow and not extended' {IN_PROCESS}"),
+        Stage("uncompiled tests", f"nice -n 5 {ON_NEWEST} {patient} -m 'not slow' {IN_PROCESS}"),
         Stage("simulations", f"nice -n 5 {PLAIN} {patient} tests/simulation"),
-        Stage("uncompiled tests", f"nice -n 5 {ON_NEWEST} {BY_TEST} {patient} -m 'not slow' {IN_PROCESS}"),
-        Stage("Beam, its own tests", f"{beams_own(beams_quick)} -k 'not with_sdf'"),
+        Stage("Beam", f"{BEAM} -m 'not slow' tests/beam"),
     ]
     preparing = [Stage("Beam's libraries", "make .venv/beam/made"), Stage("newest Python", "make .venv/newest/made")]
     if IN_CI or shutil.which("npx"):  # like a test without its server, it is skipped only outside CI
         preparing.append(Stage("oxlint", "npx --yes oxlint@1.97.0"))
-    # On a slow machine the real processes leave little CPU, so their lane ends first, and then helps the other.
-    return [[[INSTALL], preparing], [[*waiting, *reversed(computing)], computing]]
+    # On a slow machine the real processes leave little CPU, so their lane ends first, and then helps the others.
+    return [[[INSTALL], preparing], [[waiting, *computing], computing, computing]]
 
 
 def long() -> list[Step]:
@@ -151,7 +153,7 @@ def long() -> list[Step]:
         Stage("recovery", f"{SOAKS['recovery']} --kills 30"),
         Stage("soak", f"{SOAKS['faults']} --minutes 5"),
     ]
-    for name in sorted(OPTIONAL.keys() - {"editor"}):  # the editor's tests are among the real processes
+    for name in sorted(OPTIONAL.keys() - {"editor", "extended"}):  # the other stages include their tests
         if name in NEEDS and not shutil.which(NEEDS[name]):
             print(f"skipping the tests with {name}: there is no {NEEDS[name]}")
         else:
@@ -201,6 +203,7 @@ def steps_of(suite: str, arguments: list[str]) -> list[Step]:
 
 if __name__ == "__main__":
     os.chdir(ROOT)
+    os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")  # or its threads spin after each import of NumPy
     suite, *arguments = sys.argv[1:]
     if suite in ("quick", "full") and arguments:
         run_part(arguments, with_slow=suite == "full")

@@ -35,6 +35,10 @@ jobs:
   full:
     runs-on: ubuntu-latest
     timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        command: [.ci/run, make test-deps test-with WHAT=extended]
     # The tests install Debian's packages and create network namespaces.
     container:
       image: node:22-bookworm
@@ -49,7 +53,7 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      - run: .ci/run
+      - run: ${{ matrix.command }}
 
   image:
     runs-on: ubuntu-latest
