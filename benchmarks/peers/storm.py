@@ -58,6 +58,10 @@ def settings_of(
     settings: dict[str, object] = {"topology.workers": workers, **PROFILES[profile]}
     if bench != "chain" and "topology.producer.batch.size" in settings:
         settings["topology.producer.batch.size"] = 1000  # storm-perf's for its word counts
+    if bench == "word-count-combined" and workers > 1:
+        settings["topology.kryo.register"] = ["[J"]  # the JVM's name for long[], which holds a count
+        # Its few maps never fill a batch, and a partial batch is held back between workers: see `held_max`.
+        settings["topology.producer.batch.size"] = 1
     if not acking:
         settings["topology.acker.executors"] = 0
     elif pending is not None:
