@@ -77,5 +77,6 @@ def compare(rounds: int) -> Result:
             "rainband_ms_per_mb": round(median(ours for ours, _ in pairs), 3),
             "pyzmq_ms_per_mb": round(median(bare for _, bare in pairs), 3),
             "ratio": round(median(ours / bare for ours, bare in pairs), 2),
+            "ratios": [round(ours / bare, 2) for ours, bare in pairs],
         }
     return result

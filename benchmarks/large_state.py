@@ -124,6 +124,7 @@ def compare(rounds: int, keys: int = 500_000, budget_mb: int = 32) -> Result:
             "peak_mb_in_memory": memory.peak_mb,
             "rows_per_s": round(median(on_disk[0] for on_disk, _ in pairs)),
             "of_the_rate_in_memory": round(median(on_disk[0] / in_memory[0] for on_disk, in_memory in pairs), 2),
+            "rate_ratios": [round(on_disk[0] / in_memory[0], 2) for on_disk, in_memory in pairs],
             "of_the_rate_per_core": round(median(on_disk[1] / in_memory[1] for on_disk, in_memory in pairs), 2),
             "first_result_after_kill_s": round(median(large for large, _ in recoveries), 2),
             "of_the_time_with_a_tenth": round(median(large / small for large, small in recoveries), 2),

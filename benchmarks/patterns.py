@@ -39,4 +39,10 @@ def compare(rounds: int, rows: int = ROWS) -> dict[str, object]:
     if not results[0] or results != results[:1] * len(results):
         raise WrongCount(f"the two forms have found other matches: {results}")
     by_hand, pattern = (round(statistics.median(costs[form]), 2) for form in FORMS)
-    return {"build": optimisation(), "by_hand_us": by_hand, "pattern_us": pattern, "ratio": round(pattern / by_hand, 2)}
+    return {
+        "build": optimisation(),
+        "by_hand_us": by_hand,
+        "pattern_us": pattern,
+        "ratio": round(pattern / by_hand, 2),
+        "by_round": costs,
+    }

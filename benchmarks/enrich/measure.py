@@ -72,4 +72,5 @@ def compare(rounds: int) -> dict[str, object]:
             figures = {"us": ours, "bare loop us": bare, "of the bare loop": ours / bare, "MB": large_mb}
             for name, value in {**figures, "MB of the small table's": large_mb / small_mb}.items():
                 found[name].append(value)
-    return {"build": optimisation(), **{name: round(statistics.median(values), 2) for name, values in found.items()}}
+    medians = {name: round(statistics.median(values), 2) for name, values in found.items()}
+    return {"build": optimisation(), **medians, "by_round": found}

@@ -41,7 +41,7 @@ def test_the_install_from_a_git_url_runs_the_first_job(tmp_path):
 
 def test_the_table_of_speed_has_the_stored_results():
     results = json.loads((ROOT / "docs" / "benchmarks" / "results.json").read_text())
-    for name in "peers", "unacked", "keys":
+    for name in "peers", "unacked", "keys", "backlog":
         assert f"Measured with rainband {results['runs'][name]['rainband']} " in README
 
     engines = ("rainband_1", "storm_1", "rainband_2", "storm_2")

@@ -54,7 +54,7 @@ def test_some_results_are_measured_anew_and_the_others_stay(tmp_path, monkeypatc
     assert report.measure_all(5, "hot-key") == 0
     after, text = json.loads(report.RESULTS.read_text()), (tmp_path / "reference" / "benchmarks.md").read_text()
     assert {name for name in after if after[name] != before.get(name)} == {"hot-key", "runs"}
-    assert "has 0.97 times the rate" in text
+    assert "has 0.97 (0.97–0.97) times the rate" in text
     assert "busy with other work | 5 |" in text
     assert report.measure_all(5, "hot") == 1
 
