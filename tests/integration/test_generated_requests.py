@@ -40,7 +40,7 @@ REQUESTS = schemathesis.Config.from_dict(
             },
             # `with_state` and `drop_state` exclude each other, and there is no version to return to.
             {
-                "include-path": "/api/topologies/{name}/rollback",
+                "include-path-regex": "/rollback(/dry-run)?$",
                 "checks": {"positive_data_acceptance": {"expected-statuses": ["400", "409"]}},
             },
         ],
