@@ -11,10 +11,10 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
-from dataclasses import astuple, dataclass
+from dataclasses import dataclass, field, fields
 from datetime import UTC, date, datetime, timedelta, tzinfo
 from functools import lru_cache
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeGuard
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from rainband import InvalidTopology, Tuple, ValueRefused
@@ -69,7 +69,7 @@ class Aligned:
 
 @dataclass(frozen=True)
 class Tumbling(Aligned):
-    """Consecutive, non-overlapping windows of `size_s` seconds, aligned to the Unix epoch.
+    """Consecutive, non-overlapping windows of `size_s` seconds, aligned to the Unix epoch plus `offset_s`.
 
     >>> views = StreamBuilder("views").source([5, 50, 70], event_time=float).key_by(lambda at: "home")
     >>> results = run_stream(views.window(Tumbling(60), lateness_s=0).count())
@@ -78,22 +78,30 @@ class Tumbling(Aligned):
     """
 
     size_s: float
+    offset_s: float = field(default=0, kw_only=True)
 
     if TYPE_CHECKING:
 
-        def __init__(self, size_s: Seconds) -> None: ...
+        def __init__(self, size_s: Seconds, *, offset_s: Seconds = 0) -> None: ...
 
     def __post_init__(self) -> None:
         _set_seconds(self, "Tumbling", "size_s")
+        _set_offset(self, self.size_s)
+
+    def __repr__(self) -> str:
+        return _repr_of(self)
 
     def spans(self, time: float) -> Sequence[Span]:
-        number = _steps(time, self.size_s)
-        return ((_edge(number * self.size_s), _edge((number + 1) * self.size_s)),)
+        size_s, offset_s = self.size_s, self.offset_s
+        number = _steps(time, size_s, offset_s)
+        return ((_edge(number * size_s + offset_s), _edge((number + 1) * size_s + offset_s)),)
 
 
 @dataclass(frozen=True)
 class Sliding(Aligned):
     """Sliding windows of `size_s` seconds that start every `every_s` seconds. They overlap if `every_s` is smaller.
+
+    They are aligned to the Unix epoch plus `offset_s`.
 
     >>> views = StreamBuilder("views").source([5, 70], event_time=float).key_by(lambda at: "home")
     >>> results = run_stream(views.window(Sliding(120, every_s=60), lateness_s=0).count())
@@ -103,61 +111,67 @@ class Sliding(Aligned):
 
     size_s: float
     every_s: float
+    offset_s: float = field(default=0, kw_only=True)
     overlaps = True
 
     if TYPE_CHECKING:
 
-        def __init__(self, size_s: Seconds, every_s: Seconds) -> None: ...
+        def __init__(self, size_s: Seconds, every_s: Seconds, *, offset_s: Seconds = 0) -> None: ...
 
     def __post_init__(self) -> None:
         _set_seconds(self, "Sliding", "size_s")
         _set_seconds(self, "Sliding", "every_s")
+        _set_offset(self, self.every_s)
+
+    def __repr__(self) -> str:
+        return _repr_of(self)
 
     def spans(self, time: float) -> Sequence[Span]:
-        spans = _sliding_spans(self.size_s, self.every_s, _steps(time, self.every_s))
+        spans = _sliding_spans(self.size_s, self.every_s, self.offset_s, _steps(time, self.every_s, self.offset_s))
         return spans if spans[0][1] > time else [span for span in spans if span[1] > time]
 
     def first_ending_after(self, time: float) -> Span:
         return self._span(self._first_open(time))
 
     def pane(self, time: float) -> Span:
-        first, last = self._first_open(time), _steps(time, self.every_s)
+        first, last = self._first_open(time), _steps(time, self.every_s, self.offset_s)
         return max(self._span(last)[0], self._span(first - 1)[1]), min(self._span(last + 1)[0], self._span(first)[1])
 
     def _last_starting_by(self, time: float) -> Span:
-        return self._span(_steps(time, self.every_s))
+        return self._span(_steps(time, self.every_s, self.offset_s))
 
     def _first_open(self, time: float) -> float:
-        number = _steps(time - self.size_s, self.every_s)  # rounding can make it one too low or too high
+        number = _steps(time - self.size_s, self.every_s, self.offset_s)  # rounding can make it one too low or too high
         for found in (number, number + 1, number + 2):
             if self._span(found)[1] > time:
                 return found
         raise ValueRefused(f"the time {time:g} is too large for {self}", "Use seconds since 1970")
 
     def _span(self, number: float) -> Span:
-        return _edge(number * self.every_s), _edge(number * self.every_s + self.size_s)
+        start = number * self.every_s + self.offset_s
+        return _edge(start), _edge(start + self.size_s)
 
 
 @lru_cache(4)  # few, because a step can have thousands of windows
-def _sliding_spans(size_s: float, every_s: float, number: float) -> Sequence[Span]:
+def _sliding_spans(size_s: float, every_s: float, offset_s: float, number: float) -> Sequence[Span]:
     """The windows that contain the start of step `number`. The first ones may end within this step."""
-    start = _edge(number * every_s)
+    start = _edge(number * every_s + offset_s)
     found: list[Span] = []
-    while (end := _edge(number * every_s + size_s)) > start:
-        found.append((_edge(number * every_s), end))
+    while (end := _edge(number * every_s + offset_s + size_s)) > start:
+        found.append((_edge(number * every_s + offset_s), end))
         number -= 1
     return found[::-1]
 
 
-def _steps(time: float, size_s: float) -> float:
+def _steps(time: float, size_s: float, offset_s: float) -> float:
     """The number of the last step of `size_s` that starts at `time` or earlier."""
-    number = time // size_s
-    if size_s % 1 == 0:
+    number = (time - offset_s) // size_s
+    if size_s % 1 == 0 and offset_s == 0:
         return number
-    # For steps such as 0.1, rounding can make the quotient one too low or too high.
-    if _edge(number * size_s) > time:
+    # For steps such as 0.1, or with an offset, rounding can make the quotient one too low or too high.
+    if _edge(number * size_s + offset_s) > time:
         return number - 1
-    return number + 1 if _edge((number + 1) * size_s) <= time else number
+    return number + 1 if _edge((number + 1) * size_s + offset_s) <= time else number
 
 
 def _edge(time: float) -> float:
@@ -168,7 +182,14 @@ def _edge(time: float) -> float:
 class Calendar(Aligned):
     """Windows of a calendar in one time zone, where a day may have 23 or 25 hours."""
 
-    def __init__(self, zone: str | tzinfo = "UTC") -> None:
+    _start_hour: float = 0  # stored pickles may lack it
+
+    def __init__(self, zone: str | tzinfo = "UTC", *, start_hour: float = 0) -> None:
+        if not _is_number(start_hour) or not 0 <= start_hour < 24:
+            what = f"{type(self).__name__}: start_hour must be at least 0 and less than 24, not {start_hour!r:.80}"
+            raise InvalidTopology(what, "Pass the local hour, such as 6, or 6.5 for 06:30")
+        if start_hour:
+            self._start_hour = start_hour
         try:
             self.zone = ZoneInfo(str(zone))
         except (ZoneInfoNotFoundError, ValueError, TypeError):
@@ -178,10 +199,15 @@ class Calendar(Aligned):
     def day_of(self, time: float) -> date:
         """The date of the Unix `time` in this calendar's time zone, such as the `start` of a stream's window.
 
+        A time before `start_hour` belongs to the previous date.
+
         >>> Days("Asia/Tokyo").day_of(1740754800)
         datetime.date(2025, 3, 1)
         """
-        return _date(time, self.zone)
+        day = _date(time, self.zone)
+        while self._start_hour and time < _day_start(self, day):
+            day -= timedelta(days=1)
+        return day
 
     def first_day(self, day: date) -> date:
         """Return the first day of the window that contains `day`."""
@@ -192,20 +218,26 @@ class Calendar(Aligned):
         raise NotImplementedError
 
     def spans(self, time: float) -> Sequence[Span]:
-        return (_calendar_span(self, _date(time, self.zone)),)
+        return (_calendar_span(self, self.day_of(time)),)
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, Calendar) and type(other) is type(self) and other.zone == self.zone
+        if not isinstance(other, Calendar) or type(other) is not type(self):
+            return False
+        return other.zone == self.zone and other._start_hour == self._start_hour
 
     def __hash__(self) -> int:
         return hash((type(self), self.zone))
 
     def __repr__(self) -> str:
-        return f"{type(self).__name__}({str(self.zone)!r})"
+        start = f", start_hour={self._start_hour:.15g}" if self._start_hour else ""
+        return f"{type(self).__name__}({str(self.zone)!r}{start})"
 
 
 class Days(Calendar):
-    """Calendar windows from midnight to midnight in the time zone `zone`. A day may have 23 or 25 hours."""
+    """Calendar windows of one day in the time zone `zone`, from the local `start_hour`.
+
+    A day may have 23 or 25 hours.
+    """
 
     def first_day(self, day: date) -> date:
         return day
@@ -215,7 +247,7 @@ class Days(Calendar):
 
 
 class Weeks(Calendar):
-    """Calendar windows from Monday to Monday in the time zone `zone`."""
+    """Calendar windows from Monday to Monday in the time zone `zone`, starting at the local `start_hour`."""
 
     def first_day(self, day: date) -> date:
         return day - timedelta(days=day.weekday())
@@ -225,7 +257,7 @@ class Weeks(Calendar):
 
 
 class Months(Calendar):
-    """Calendar windows from the first day of a month to the first day of the next, in the time zone `zone`."""
+    """Calendar windows of one month in the time zone `zone`, starting on its first day at the local `start_hour`."""
 
     def first_day(self, day: date) -> date:
         return day.replace(day=1)
@@ -242,11 +274,12 @@ def _date(time: float, zone: tzinfo) -> date:
 @lru_cache(4096)
 def _calendar_span(calendar: Calendar, day: date) -> Span:
     first = calendar.first_day(day)
-    return _midnight(first, calendar.zone), _midnight(calendar.next_first_day(first), calendar.zone)
+    return _day_start(calendar, first), _day_start(calendar, calendar.next_first_day(first))
 
 
-def _midnight(day: date, zone: tzinfo) -> float:
-    return datetime(day.year, day.month, day.day, tzinfo=zone).timestamp()
+def _day_start(calendar: Calendar, day: date) -> float:
+    midnight = datetime(day.year, day.month, day.day, tzinfo=calendar.zone)
+    return (midnight + timedelta(hours=calendar._start_hour)).timestamp()  # on the local clock, not elapsed hours
 
 
 @dataclass(frozen=True)
@@ -296,8 +329,29 @@ def before(end: float) -> float:
 def describe(kind: object) -> str:
     """Return a canonical string for the window `kind`, whether its size is written as 60 or 60.0."""
     if isinstance(kind, (Tumbling, Sliding, Sessions, Last)):
-        return f"{type(kind).__name__}({', '.join([f'{size:.15g}' for size in astuple(kind)])})"
+        sizes = [f"{name}={size:.15g}" if name == "offset_s" else f"{size:.15g}" for name, size in _arguments(kind)]
+        return f"{type(kind).__name__}({', '.join(sizes)})"
     return repr(kind) if isinstance(kind, Calendar) else "chosen for each tuple"
+
+
+def _arguments(kind: Tumbling | Sliding | Sessions | Last) -> list[tuple[str, float]]:
+    """The fields of a window, without a zero offset: deploys compare them with those of releases that had none."""
+    arguments = [(declared.name, getattr(kind, declared.name)) for declared in fields(kind)]
+    return [argument for argument in arguments if argument != ("offset_s", 0)]
+
+
+def _repr_of(kind: Tumbling | Sliding) -> str:
+    return f"{type(kind).__qualname__}({', '.join([f'{name}={size!r}' for name, size in _arguments(kind)])})"
+
+
+def _set_offset(window: Tumbling | Sliding, step_s: float) -> None:
+    """Check the offset, and reduce it to less than one step, so that the same windows have the same description."""
+    offset_s = in_seconds(vars(window).pop("offset_s", 0))
+    if not _is_number(offset_s) or not math.isfinite(offset_s):
+        raise InvalidTopology(f"{type(window).__name__}: offset_s must be a number of seconds, not {offset_s!r:.80}")
+    offset_s = round(offset_s % step_s, 6)
+    if 0 < offset_s < step_s:
+        vars(window)["offset_s"] = offset_s
 
 
 def _set_seconds(window: object, kind: str, name: str) -> None:
@@ -308,5 +362,9 @@ def _set_seconds(window: object, kind: str, name: str) -> None:
 
 
 def _positive(kind: str, name: str, value: object) -> None:
-    if isinstance(value, bool) or not isinstance(value, (int, float)) or not 0 < value < float("inf"):
+    if not _is_number(value) or not 0 < value < float("inf"):
         raise InvalidTopology(f"{kind}: {name} must be a positive number, not {value!r:.80}")
+
+
+def _is_number(value: object) -> TypeGuard[float]:
+    return isinstance(value, (int, float)) and not isinstance(value, bool)

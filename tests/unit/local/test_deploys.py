@@ -175,6 +175,7 @@ def test_another_window_is_refused_unless_its_state_is_dropped(deploy):
     deploy(job(Sizes(Tumbling(60)), "a"))
     running = deploy(job(Sizes(Tumbling(60.0)), "a"))
     assert_refused(running, deploy, job(Sizes(Tumbling(30)), "aa"), "the window of 'bolt' was Tumbling")
+    assert_refused(running, deploy, job(Sizes(Tumbling(60, offset_s=5)), "aa"), r"now Tumbling\(60, offset_s=5\)")
     assert deploy(job(Sizes(Tumbling(30)), "aa", ends=True), drop_state=["bolt"]).emitted("bolt") == [("a", 1)]
 
 
