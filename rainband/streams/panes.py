@@ -12,10 +12,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from functools import reduce
-from math import inf
+from math import inf, nextafter
 from typing import Any, Final
 
-from rainband import ListEditor, Operator, Scope, Tuple
+from rainband import ListEditor, Operator, Scope, Tuple, UsageError
 from rainband.streams.combining import as_element, is_partial, partial_in, partial_tuple
 from rainband.streams.elements import Windowed
 from rainband.streams.links import Chain
@@ -88,6 +88,7 @@ class PaneOperator(Operator):
         self.following = Panes(bolt.window)
         self.start = 0.0
         self.is_in_window = True
+        self.repeats_window = False  # a user's `spans` gives the window that is ending as the next one
         if bolt.early_s is not None:
             self.interval_s = float(bolt.early_s)
 
@@ -174,7 +175,15 @@ class PaneOperator(Operator):
                 self.bolt.push_early(self.bolt.key[0], value, start, end)
 
     def on_timer(self, at: float, name: Any) -> None:
-        self.push(at, self.end_window(at))
+        partials = self.end_window(at)
+        end = self.closing.window_end
+        if self.repeats_window:
+            raise UsageError(
+                f"{type(self.bolt.window).__name__}.spans({end:.15g}) returns a window that has ended at that time, so "
+                "its result is not emitted",
+                "Return only windows with time < end. For one result over the whole input, use count().final()",
+            )
+        self.push(at, partials)
 
     def give_up(self, at: float, name: Any) -> dict[str, Any]:
         partials = self.end_window(at)
@@ -189,13 +198,15 @@ class PaneOperator(Operator):
         self.closing.move_to(at)
         end, following, kept = self.closing.window_end, self.following, self.kept.read()
         following.move_to(end)
+        self.repeats_window = following.window_end <= end
         used = done = 0
         while used < len(kept) and kept[used][0] < end:
-            done += int(kept[used][0] < following.window_start)
+            done += int(self.repeats_window or kept[used][0] < following.window_start)
             used += 1
         self.kept.replace(0, done, [])
         if done < len(kept):
-            following.move_to(max(end, kept[done][0]))
+            start: float = max(end, kept[done][0])
+            following.move_to(nextafter(start, inf) if self.repeats_window else start)
             self.scope.set_timer(following.closes_at, CLOSE)
         return [pane[1] for pane in kept[:used]]
 

@@ -2,7 +2,11 @@
 
 from fractions import Fraction
 
-from rainband import Tumbling, WindowedBolt, run_bolt
+import pytest
+
+from rainband import Tumbling, UsageError, WindowedBolt, run_bolt
+from rainband.streams import StreamBuilder, run_stream
+from rainband.windows import Aligned
 
 
 class EvenSeconds(Tumbling):
@@ -35,3 +39,36 @@ def test_the_interval_of_early_results_may_be_any_kind_of_number():
             pass
 
     assert counted(Early()) == counted(Counts())
+
+
+class Whole(Aligned):
+    def spans(self, time):
+        return [(0.0, 1e15)]
+
+
+class InclusiveEnd(Aligned):
+    def spans(self, time):
+        end = -(-time // 10) * 10
+        return [(end - 10, end)]
+
+
+class OpeningHours(Aligned):
+    """A row between two windows belongs to the next one."""
+
+    def spans(self, time):
+        start = (time + 4) // 10 * 10
+        return [(start, start + 6)]
+
+
+def counts_in(kind):
+    return StreamBuilder("job").source([1, 9, 15], event_time=float).key_by(bool).window(kind, lateness_s=20).count()
+
+
+@pytest.mark.parametrize("kind", [Whole(), InclusiveEnd()])
+def test_spans_that_repeat_a_closed_window_are_an_error(kind):
+    with pytest.raises(UsageError, match=rf"{type(kind).__name__}.spans\("):
+        run_stream(counts_in(kind))
+
+
+def test_spans_may_give_a_row_to_a_later_window():
+    assert [(result.start, result.value) for result in run_stream(counts_in(OpeningHours()))] == [(0, 1), (10, 2)]
