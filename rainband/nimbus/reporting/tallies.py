@@ -55,8 +55,9 @@ def got_replays(name: str, tallies: Mapping[str, Tally], plan: Plan) -> bool:
 
 
 def waiting_from(name: str, plan: Plan) -> tuple[str, ...]:
-    """Those of this component and all below it that wait for event time."""
-    return tuple(sorted(other for other in {name, *plan.downstream(name)} if plan.components[other].waits))
+    """Those of this component and all below it for which a row can arrive too late."""
+    components = [plan.components[other] for other in {name, *plan.downstream(name)}]
+    return tuple(sorted(component.id for component in components if component.waits and component.may_get_late_rows))
 
 
 def with_tallies(statistics: Statistics, tallies: Mapping[str, Tally], plan: Plan) -> Statistics:

@@ -252,7 +252,7 @@ class Late(Rows):
     [
         (Join(), Rows(), "within_s is missing: write the smallest and the largest right.time - left.time"),
         (JoinWithExecute(), Rows(), "a JoinBolt has no execute(): define match"),
-        (Ticking(), Rows(), "a StatefulBolt has no tick(): use set_timer and on_timer"),
+        (Ticking(), Rows(), "a StatefulBolt has no tick(): use set_real_timer and on_real_timer"),
         (Count(), Late(), "'a' declares the stream 'late', which every bolt has in a stateful topology"),
         (Count(), Typo(), "event_time is 'numer', but no stream has that field: did you mean 'number'?"),
     ],
