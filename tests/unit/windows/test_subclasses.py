@@ -56,7 +56,7 @@ class OpeningHours(Aligned):
     """A row between two windows belongs to the next one."""
 
     def spans(self, time):
-        start = (time + 4) // 10 * 10
+        start = time // 10 * 10 + (10 if time % 10 >= 6 else 0)
         return [(start, start + 6)]
 
 
