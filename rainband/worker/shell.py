@@ -36,7 +36,8 @@ class WorkerShell:
 
     `send_heartbeat(now)` sends that of the current worker. It is called at least every `beat_s` seconds.
     At a fast pace, `send_part` sends each part of a checkpoint without a heartbeat.
-    If `may_reuse` refuses the assignment of a new generation, the shell stops with `needs_new_process`.
+    `may_reuse` gets the assignment of a new generation, and whether spouts would continue in it. If it refuses, the
+    shell stops with `needs_new_process`.
     """
 
     worker: Worker
@@ -47,7 +48,7 @@ class WorkerShell:
         send_heartbeat: Callable[[float], None],
         beat_s: float,
         send_part: Callable[[CheckpointPart], object] | None = None,
-        may_reuse: Callable[[Assignment], bool] = lambda assignment: True,
+        may_reuse: Callable[[Assignment, bool], bool] = lambda assignment, has_survivors: True,
     ) -> None:
         self.may_reuse = may_reuse
         self.needs_new_process = False
@@ -109,7 +110,7 @@ class WorkerShell:
         self.paused_share = QUICK_SHARE
         has_tasks = bool(assignment.on(self.worker.slot))
         if has_tasks and assignment.generation > self.worker.assignment.generation:
-            if not self.may_reuse(assignment):
+            if not self.may_reuse(assignment, bool(self.worker.find_survivors(assignment))):
                 self.needs_new_process = True
                 self.stop_at_once(now)
                 return

@@ -125,3 +125,49 @@ def test_all_hosts_recover_in_new_processes_once_a_prepare_has_failed_in_a_reuse
     assert len(reports.crash_loop._series) == 3  # two kills and one failed prepare, but no planned exit
     assert "crash_loop" not in story.findings()
     story.finish()
+
+
+class SurvivorStory(HostStory):
+    """Three workers, of which some have a spout that cannot rewind, because it waits for its rows to be processed."""
+
+    def __init__(self, seed):
+        super().__init__(seed=seed, stateful=True, acks_processed=True, supervisors=2, workers=3)
+
+    def find_processes(self, with_spouts):
+        processes = [process for host in self.world.hosts for process in host.processes.values() if process.alive]
+        return [process for process in processes if bool(process.worker.wiring.local_spouts) == with_spouts]
+
+    def kill_and_recover(self, process):
+        process.kill(from_outside=True)
+        self.wait(8)
+        assert self.ask(GetStatistics("t0")).workers_running == 3
+
+    def finish(self):
+        super().finish()
+        for process in self.world.processes():
+            process.worker.offloop.close()  # the asyncio loop of its async bolt
+
+
+def test_a_spout_that_cannot_rewind_keeps_its_process_when_a_prepare_has_failed_elsewhere():
+    story = SurvivorStory(seed=16)
+    [reader] = story.find_processes(with_spouts=True)
+    [failing] = [process for process in story.find_processes(with_spouts=False) if process.host is not reader.host]
+    [victim] = [process for process in story.find_processes(with_spouts=False) if process is not failing]
+    failing.host.reopening_error = FileNotFoundError("Trouble: model.bin")
+    story.kill_and_recover(victim)
+    assert not failing.alive
+    story.kill_and_recover(story.find_processes(with_spouts=False)[0])
+    assert reader.alive
+    story.finish()
+
+
+def test_workers_with_such_spouts_recover_if_each_prepare_works_only_once():
+    story = SurvivorStory(seed=20)
+    assert len(story.find_processes(with_spouts=True)) == 2
+    for host in story.world.hosts:
+        host.reopening_error = ValueError("Trouble: rows_total is registered already")
+    story.kill_and_recover(story.find_processes(with_spouts=True)[0])
+    generation = story.entry.assignment.generation
+    story.kill_and_recover(story.find_processes(with_spouts=False)[0])
+    assert story.entry.assignment.generation == generation + 1
+    story.finish()

@@ -5,6 +5,9 @@ a metric or binds a port. Its failure would start a generation in which the othe
 
 So the failure is recorded in the topology's home. The next process on the slot passes it to Nimbus when it asks for a
 generation, and the assignment takes it to the other hosts.
+
+A spout that cannot rewind would lose or repeat rows in a new process. Its worker therefore stays until it has failed
+itself. Each slot fails at most once in this way, so the recovery still ends.
 """
 
 from __future__ import annotations
@@ -19,8 +22,9 @@ from rainband.records.placement import Assignment
 
 NO_REUSE_S = 600.0
 NO_REUSE_NOTICE = (
-    "open or prepare failed when it ran again in the same process. For ten minutes, this topology recovers in new "
-    "processes, which is slower. Move set-up that works only once into a module's function with @functools.cache"
+    "open or prepare failed when it ran again in the same process, so for ten minutes this topology recovers in new "
+    "processes, which is slower. Rows are safe, unless this worker has a spout that cannot return to a position. "
+    "Move set-up that works only once into a module's function with @functools.cache"
 )
 
 
@@ -28,7 +32,8 @@ class ProcessReuse:
     """Tracks the failures of `open` and `prepare` in the reused processes of one topology."""
 
     def __init__(self, home: Path, port: int, clock: Clock) -> None:
-        self._deadline_file = home / NO_REUSE
+        self._host_deadline_file = home / NO_REUSE
+        self._slot_deadline_file = home / f"{NO_REUSE}-{port}"
         self._reopening_file = home / f"{REOPENING}-{port}"
         self._clock = clock
         self.generations = 0  # that this process has begun
@@ -57,15 +62,22 @@ class ProcessReuse:
 
     def forbidden_until(self) -> float:
         """The wall time until which a failure on this host forbids reuse, or 0."""
-        try:
-            return float(self._deadline_file.read_text())
-        except (OSError, ValueError):
-            return 0.0
+        return _read_deadline(self._host_deadline_file)
 
-    def allows(self, assignment: Assignment) -> bool:
-        """Whether this process may start the generation of `assignment`."""
+    def allows(self, assignment: Assignment, has_survivors: bool = False) -> bool:
+        """Whether this process may start the generation of `assignment`. `has_survivors`: spouts would continue."""
+        if has_survivors:
+            return self._clock.wall() >= _read_deadline(self._slot_deadline_file)
         return self._clock.wall() >= max(self.forbidden_until(), assignment.no_reuse_until)
 
     def _forbid(self) -> None:
         with suppress(OSError):  # a full disk must not hide the user's error
-            write_file(self._deadline_file, b"%f" % (self._clock.wall() + NO_REUSE_S))
+            for file in (self._slot_deadline_file, self._host_deadline_file):
+                write_file(file, b"%f" % (self._clock.wall() + NO_REUSE_S))
+
+
+def _read_deadline(file: Path) -> float:
+    try:
+        return float(file.read_text())
+    except (OSError, ValueError):
+        return 0.0

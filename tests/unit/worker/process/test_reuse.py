@@ -30,6 +30,15 @@ def test_a_failure_forbids_reuse_for_ten_minutes(tmp_path):
     assert process(tmp_path, wall=1601).allows(assignment())
 
 
+def test_a_worker_with_surviving_spouts_leaves_only_after_a_failure_on_its_own_slot(tmp_path):
+    neighbour = ProcessReuse(tmp_path, SLOT.port + 1, SimpleNamespace(wall=lambda: 1000.0))
+    assert process(tmp_path).note_error(FileNotFoundError())
+    assert not neighbour.allows(assignment())
+    assert neighbour.allows(assignment(no_reuse_until=1600), has_survivors=True)
+    assert not process(tmp_path, wall=1599).allows(assignment(), has_survivors=True)
+    assert process(tmp_path, wall=1601).allows(assignment(), has_survivors=True)
+
+
 def test_the_assignment_brings_a_failure_from_another_host(tmp_path):
     assert not process(tmp_path).allows(assignment(no_reuse_until=1001))
     assert process(tmp_path).allows(assignment(no_reuse_until=999))
@@ -59,10 +68,11 @@ def test_a_worker_that_leaves_confirms_no_checkpoint_of_the_next_generation():
     worker = SimpleNamespace(
         slot=SLOT,
         assignment=assignment(),
+        find_survivors=lambda following: {},
         loop=SimpleNamespace(note_work=lambda now: None),
         keeper=SimpleNamespace(confirm=lambda message, now: confirmed.append(message)),
     )
-    shell = WorkerShell(lambda *_: worker, lambda now: None, 1.0, may_reuse=lambda _: False)
+    shell = WorkerShell(lambda *_: worker, lambda now: None, 1.0, may_reuse=lambda *_: False)
     shell.begin(assignment())
     shell.obey(Assign(assignment(generation=1)), 5.0)
     shell.obey(CheckpointDone(7), 5.0)
