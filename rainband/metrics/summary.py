@@ -10,6 +10,7 @@ from typing import Any
 
 from rainband.legacy_texts import outage_kind_in
 from rainband.metrics.histogram import added, quantile, value_of
+from rainband.metrics.user import WHOLE_MAX
 from rainband.records.heartbeats import TASK_MEASURES, EdgeCount, EventClock, StateSize, TaskCount
 from rainband.records.statistics import ComponentStatistics, Distribution, EdgeStatistics, Latency, TaskStatistics
 
@@ -109,7 +110,7 @@ def component_statistics(
         busy=sum(task.busy for task in running) / max(1, len(running)),
         blocked=sum(task.blocked for task in running) / max(1, len(running)),
         latency=latency_of(latency),
-        lag=int(sum(gauges[LAG].values())) if kind == "spout" and LAG in gauges else None,
+        lag=sum(map(to_row_count, gauges[LAG].values())) if kind == "spout" and LAG in gauges else None,
         outage_kind=next((one.outage_kind or outage_kind_in(one.outage, kind) for one in totals if one.outage), ""),
         counters=counters,
         gauges=gauges,
@@ -122,6 +123,11 @@ def component_statistics(
         event_clock=furthest_behind([task.event_clock for task in running if task.event_clock is not None]),
         state=whole_size([task.state for task in running if task.state is not None]),
     )
+
+
+def to_row_count(value: float) -> int:
+    """Convert a user's metric that the engine reads as a number of rows. NaN and absurd values count as 0."""
+    return int(value) if abs(value) <= WHOLE_MAX else 0
 
 
 def furthest_behind(clocks: Sequence[EventClock]) -> EventClock | None:

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from rainband.metrics.new_errors import Deploy
-from rainband.metrics.summary import LAG
+from rainband.metrics.summary import LAG, to_row_count
 from rainband.records.heartbeats import ErrorRecord, WorkerHeartbeat
 
 STEP_S = 5.0
@@ -162,8 +162,8 @@ def counts_of(beat: WorkerHeartbeat) -> dict[str, Counts]:
         counts.pending += task.pending
         counts.dead_letters += task.dead_letters
         counts.late += task.late
-        counts.gaps += int(task.counters.get("gaps", 0))  # see `SourceContext.report_gap`
-        counts.backlog += task.queued + task.gauges.get(LAG, 0.0)
+        counts.gaps += to_row_count(task.counters.get("gaps", 0))  # see `SourceContext.report_gap`
+        counts.backlog += task.queued + to_row_count(task.gauges.get(LAG, 0.0))
         counts.worked_off += task.emitted if LAG in task.gauges else task.executed
         counts.tasks += 1
         counts.blocked_s += task.blocked_s

@@ -6,13 +6,17 @@ callbacks of a task never run at the same time.
 
 from __future__ import annotations
 
-from typing import Final, Union
+import math
+import sys
+from numbers import Integral
+from typing import Final, SupportsFloat, Union
 
 from rainband.errors import UsageError
 from rainband.metrics.histogram import Histogram
 
 METRICS_MAX: Final = 100
 CHARACTERS_MAX: Final = 100
+WHOLE_MAX: Final = 1 << 53  # larger counts are reported as floats, so that their sums still fit into 64 bits
 
 
 class Counter:
@@ -21,11 +25,13 @@ class Counter:
     def __init__(self) -> None:
         self.value: float = 0
 
-    def inc(self, by: float = 1) -> None:
-        """Add `by`. Raises UsageError if it is negative."""
-        if not by >= 0:
-            raise UsageError(f"a counter cannot be incremented by {by!r:.60}", "Use a gauge for values that go down")
-        self.value += by
+    def inc(self, by: SupportsFloat = 1) -> None:
+        """Add `by`, which may also be a Decimal or a NumPy number. Raises UsageError if it is negative."""
+        amount = by if type(by) is int or type(by) is float else to_plain_number(by)
+        if not amount >= 0:
+            fix = "Use a gauge for values that go down" if amount < 0 else "Pass a number"
+            raise UsageError(f"a counter cannot be incremented by {by!r:.60}", fix)
+        self.value += amount
 
 
 class Gauge:
@@ -103,7 +109,7 @@ class UserMetrics:
         if len(self.metrics) >= METRICS_MAX:
             fix = "Use few names, and put variable data in a tuple field"
             raise UsageError(f"a task may have {METRICS_MAX} metrics, and '{name}' is one too many", fix)
-        self.metrics[name] = metric
+        self.metrics[str.__str__(name)] = metric  # a subclass, such as NumPy's, cannot be serialized
 
     def restart_counts(self) -> None:
         """Count from zero, in the same objects. Gauges and an outage describe the present, so they stay."""
@@ -115,14 +121,32 @@ class UserMetrics:
                 metric.values = Histogram()
 
     def counters(self) -> dict[str, float]:
-        return {name: metric.value for name, metric in self.metrics.items() if isinstance(metric, Counter)}
+        return self._read_values(Counter)
 
     def gauges(self) -> dict[str, float]:
-        return {name: metric.value for name, metric in self.metrics.items() if isinstance(metric, Gauge)}
+        return self._read_values(Gauge)
+
+    def _read_values(self, kind: type[Counter | Gauge]) -> dict[str, float]:
+        """Return values that a heartbeat can hold, even if user code has assigned to a metric's `value`."""
+        values = {name: metric.value for name, metric in self.metrics.items() if isinstance(metric, kind)}
+        return {name: to_plain_number(value) for name, value in values.items()}
 
     def histograms(self) -> dict[str, dict[int, int]]:
         found = {name: metric for name, metric in self.metrics.items() if isinstance(metric, Observations)}
         return {name: metric.values.counts() for name, metric in found.items()}
+
+
+def to_plain_number(value: object) -> float:
+    """Convert a number of any type to an int or a float that can be serialized. Anything else becomes NaN."""
+    if isinstance(value, Integral):
+        whole = int(value)
+        if abs(whole) > sys.float_info.max:
+            return math.inf if whole > 0 else -math.inf
+        return whole if abs(whole) <= WHOLE_MAX else float(whole)
+    try:
+        return float(value) if isinstance(value, SupportsFloat) else math.nan
+    except (TypeError, ValueError, OverflowError):
+        return math.nan
 
 
 def taken(name: str, metric: Metric) -> UsageError:
