@@ -17,6 +17,7 @@ from rainband.client.previews import check_names, expected_savepoint, fitting_fo
 from rainband.client.review import Review
 from rainband.client.running import check_seconds, sleep
 from rainband.client.savepoints import UNCHANGED, Adjustments, upload_start_savepoint
+from rainband.config.settings import Config
 from rainband.errors import NotCopied, NotUploaded, TopologyExists
 from rainband.records.deploys import CheckLoad, CopyEarly, Submission
 from rainband.records.requests import Done, Request, Response, Submit
@@ -49,6 +50,7 @@ def submit(
     if folder and not replace and savepoint is None:  # Nimbus checks its own disk before each savepoint
         refuse_other_spelling(Path(folder, name), f"the savepoints of '{name}'")
     topology = fitting_form(topology, lambda: expected_savepoint(control, name) if replace else savepoint, adjustments)
+    topology = with_hash_check(topology)
     plan, bundle = pack(topology, Path(project) if project is not None else topology.project)
     if submission is not None:
         plan = structs.replace(plan, submission=submission)
@@ -57,6 +59,16 @@ def submit(
         start_from=savepoint,
     )  # fmt: skip
     return deliver(control, request, plan.bundle, bundle, progress, adjustments, pause)
+
+
+def with_hash_check(topology: Topology) -> Topology:
+    """Make hosts honor a --require-hashes that a program has put into `topology.requirements`, which uv ignores."""
+    from rainband.packaging.requirements import CHECKS_HASHES, REQUIRE_HASHES
+
+    lines = Config(topology.plan.config)["topology.requirements"]
+    if REQUIRE_HASHES not in lines:
+        return topology
+    return topology.with_config({"topology.requirements": [*lines, CHECKS_HASHES]})
 
 
 def dry_run(
@@ -72,7 +84,7 @@ def dry_run(
     review, topology = review_submit(control, topology, replace, saved, adjustments)
     check_names(saved or running, topology.plan, adjustments)
     if not review.refused:
-        plan, bundle = pack(topology, topology.project)
+        plan, bundle = pack(with_hash_check(topology), topology.project)
         uploading = UploadingControl(RetryingControl(control), plan.bundle, bundle)
         review += try_loading(uploading, plan.encode(), saved and adjustments.apply(saved))
     return review

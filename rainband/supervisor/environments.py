@@ -27,9 +27,10 @@ from rainband.host.directories import CODE, write_file
 from rainband.packaging.markers import add_other_platforms, split_marker
 from rainband.packaging.requirements import (
     BUILT_WHEELS,
+    CHECKS_HASHES,
     EXCLUDED,
     HASH,
-    NEEDS_HASHES,
+    OF_EXTRA,
     OVERRIDDEN,
     PROJECT_ITSELF,
     REQUIRE_HASHES,
@@ -72,7 +73,8 @@ def resolve(lines: Sequence[str], directory: Path) -> list[str]:
     refuse_tokens(pins)
     if REQUIRE_HASHES in lines:
         _check_hashed(pins, lines, foreign, directory)
-        pins += sorted({NEEDS_HASHES + package_in(line) for line in set(foreign) - list_optional_requirements()})
+        if pins:
+            pins += [CHECKS_HASHES, *sorted(OF_EXTRA + line for line in list_optional_requirements() & set(lines))]
     return [*sources, *pins] if pins else []
 
 
@@ -83,12 +85,12 @@ def _list_foreign(lines: Sequence[str]) -> list[str]:
     return [line for line, marker in markers.items() if marker not in holding and package_in(line) not in SUPPLIED]
 
 
-def _compile(lines: Sequence[str], directory: Path) -> list[str]:
+def _compile(lines: Sequence[str], directory: Path, constraints: Sequence[str] = ()) -> list[str]:
     arguments = ["pip", "compile", "-", "--no-header", "--no-annotate", "--no-strip-markers", *_choose_strategy(lines)]
     if "--pre" in lines:
         arguments.append("--prerelease=allow")
     listed = [line for line in lines if line not in ("--pre", REQUIRE_HASHES)]
-    with _limits(lines) as limits:
+    with _limits(lines, constraints) as limits:
         pins = _uv([*arguments, *limits], listed, directory).splitlines()
     return [pin for pin in pins if pin not in PROJECT_ITSELF]
 
@@ -107,24 +109,32 @@ def _check_hashed(pins: Sequence[str], lines: Sequence[str], foreign: Sequence[s
     # A loose line is covered by this host's pin, unless it is for other hosts. Then only a constraint can cover it.
     unhashed |= set(map(package_in, set(foreign) - set(exact) - of_extras))
     unhashed -= {package_in(line) for line in read_constraints(lines) if HASH.search(line)}
+    _refuse_unhashed(unhashed, of_extras, lines, directory)
+
+
+def _pin_hashed(lines: Sequence[str], project: Path) -> list[str]:
+    """Pin all packages that this host needs, with their hashes. Raises Refused if one has none.
+
+    The client cannot check that, because a package may have other dependencies on its platform.
+    """
+    pins = [pin for pin in with_hashes(_compile(lines, project), lines) if BUILT_WHEELS not in pin]
+    unhashed = {package_in(pin) for pin in pins if not HASH.search(pin)}
+    of_extras = {line.removeprefix(OF_EXTRA) for line in lines if line.startswith(OF_EXTRA)}
+    _refuse_unhashed(unhashed, of_extras, lines, project, versions=[split_marker(pin)[0] for pin in pins])
+    return pins
+
+
+def _refuse_unhashed(
+    unhashed: set[str], of_extras: set[str], lines: Sequence[str], directory: Path, versions: Sequence[str] = ()
+) -> None:
+    """Raise Refused for the `unhashed` packages, except those that rainband's extras need at these `versions`."""
     if unhashed and of_extras:
         sources = dict.fromkeys(filter(SOURCE.fullmatch, lines))
-        unhashed -= set(map(package_in, _compile([*sources, *of_extras], directory)))
-    _refuse_unhashed(unhashed)
-
-
-def _check_foreign_hashed(lines: Sequence[str], project: Path) -> None:
-    """Check the hashes of what this host needs for the lines that the client could not resolve. Raises Refused."""
-    others = [line for line in lines if NEEDS_HASHES + package_in(line) not in lines]
-    if len(others) < len(lines):
-        covered = [*_compile(others, project), *filter(HASH.search, set(lines) - set(others))]
-        _refuse_unhashed(set(map(package_in, _compile(lines, project))) - set(map(package_in, covered)))
-
-
-def _refuse_unhashed(unhashed: set[str]) -> None:
+        unhashed = unhashed - set(map(package_in, _compile([*sources, *of_extras], directory, versions)))
     if unhashed:
         raise Refused(
-            f"the requirements have {REQUIRE_HASHES}, but no hash for {', '.join(sorted(unhashed))}",
+            f"the requirements have {REQUIRE_HASHES}, but no hash for {', '.join(sorted(unhashed))}. "
+            "Nothing was installed",
             "Generate the file again with all dependencies, as in: uv pip compile --generate-hashes --universal",
         )
 
@@ -186,13 +196,13 @@ def build(lines: Sequence[str], project: Path, cache: Path) -> Path:
     """The environment with these requirements, built in `cache` unless it is there. Raises Refused."""
     environment = cache / _name_of(lines, project)
     if not environment.is_dir():
-        _check_foreign_hashed(lines, project)
+        hashed_pins = _pin_hashed(lines, project) if CHECKS_HASHES in lines else []
         cache.mkdir(mode=0o700, parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(dir=cache) as scratch, _limits(lines) as limits:
             fresh = Path(scratch, "new")
             _uv(["venv", "--relocatable", "--no-project", str(fresh)], (), project)
             options = [*limits, *_choose_strategy(lines)]
-            _uv(["pip", "install", "-r", "-", *options], lines, project, str(fresh / "bin" / "python"))
+            _uv(["pip", "install", "-r", "-", *options], [*lines, *hashed_pins], project, str(fresh / "bin" / "python"))
             # --system-site-packages would miss a rainband that is in a virtual environment itself.
             ours = "".join([f"import site; site.addsitedir({path!r})\n" for path in _own_sites()])
             (packages_of(fresh) / "zz-rainband.pth").write_text(ours)
@@ -255,13 +265,13 @@ def _name_of(lines: Sequence[str], project: Path) -> str:
 
 
 @contextlib.contextmanager
-def _limits(lines: Sequence[str]) -> Iterator[list[str]]:
+def _limits(lines: Sequence[str], constraints: Sequence[str] = ()) -> Iterator[list[str]]:
     """Arguments that keep requirements from replacing rainband, or one of its libraries by a version too old.
 
     They also apply the overrides and exclusions of a lock, because its project's settings may not be on this host.
     """
     limits = {
-        "constraints": requirements_of(None),
+        "constraints": [*requirements_of(None), *constraints],
         "excludes": [*SUPPLIED, *[line.removeprefix(EXCLUDED) for line in lines if line.startswith(EXCLUDED)]],
         "overrides": [line for line in lines if OVERRIDDEN + package_in(line) in lines],
     }

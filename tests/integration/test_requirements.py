@@ -14,10 +14,12 @@ from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 
 from kit.chaos import wait
-from rainband import Client
+from rainband import Client, TopologyBuilder
 from rainband.cli.requirements import install_listed, list_requirements
+from rainband.client.submission import with_hash_check
 from rainband.errors import Refused, UsageError
 from rainband.packaging.requirements import as_uploaded, list_built_wheels, read_header, read_requirements
+from rainband.sources import IterableSpout
 from rainband.supervisor.embedded import EmbeddedCluster
 from rainband.supervisor.environments import build, build_wheel, find_uv, packages_of, resolve
 
@@ -406,7 +408,8 @@ def test_require_hashes_refuses_a_package_without_one(tmp_path):
     with pytest.raises(Refused, match=r"no hash for greeting\b(?!,)"):
         pin(file)
     file.write_text("\n".join([*lines, f"greeting==1 --hash=sha256:{'0' * 64}"]))
-    assert [line.split()[0] for line in pin(file)[0]] == ["greeting==1", "httpx==99", "sockets==1", "tool==1"]
+    pins = [line.split()[0] for line in pin(file)[0] if not line.startswith("#")]
+    assert pins == ["greeting==1", "httpx==99", "sockets==1", "tool==1"]
 
 
 @pytest.mark.usefixtures("offline")
@@ -470,8 +473,7 @@ def test_a_lock_from_a_mac_installs_on_linux(from_mac, tmp_path):
 
 def test_require_hashes_covers_the_lines_for_other_platforms(from_mac, tmp_path):
     def hashed(requirement, wheel):
-        digest = hashlib.sha256((tmp_path / "wheels" / f"{wheel}-py3-none-any.whl").read_bytes()).hexdigest()
-        return f"{requirement} ; {ON_LINUX} --hash=sha256:{digest}"
+        return with_hash(f"{requirement} ; {ON_LINUX}", tmp_path / "wheels" / f"{wheel}-py3-none-any.whl")
 
     for line in f"cuda==1 ; {ON_LINUX}", hashed("cuda>=1", "cuda-1"):
         with pytest.raises(Refused, match="no hash for cuda"):
@@ -482,3 +484,54 @@ def test_require_hashes_covers_the_lines_for_other_platforms(from_mac, tmp_path)
     with pytest.raises(Refused, match="Hash mismatch"):
         from_mac("--require-hashes", driver, hashed("cuda==1", "cuda-2"))
     assert from_mac("--require-hashes", driver, hashed("cuda==1", "cuda-1")) == "cuda-1 driver-1"
+
+
+def with_hash(requirement, wheel):
+    return f"{requirement} --hash=sha256:{hashlib.sha256(wheel.read_bytes()).hexdigest()}"
+
+
+def test_require_hashes_covers_a_dependency_that_only_the_host_needs(from_mac, tmp_path):
+    def hashed(requirement, wheel):
+        return with_hash(requirement, tmp_path / "wheels" / f"{wheel}-py3-none-any.whl")
+
+    make_wheel(tmp_path / "wheels", "engine", 1, [f"cuda ; {ON_LINUX}"])
+    lines = ["--require-hashes", hashed("engine==1", "engine-1")]
+    with pytest.raises(Refused, match="no hash for cuda"):
+        from_mac(*lines)
+    with pytest.raises(Refused, match="Hash mismatch"):  # the host would take cuda 2
+        from_mac(*lines, hashed("cuda==1 ; os_name == 'nt'", "cuda-1"))
+    assert from_mac(*lines, hashed(f"cuda==1 ; {ON_LINUX}", "cuda-1")) == "cuda-1 engine-1"
+
+
+def test_hosts_need_no_hashes_for_extras_or_for_the_pins_of_an_earlier_release(from_mac, tmp_path):
+    wheels = tmp_path / "wheels"
+    make_wheel(wheels, "httpx", 99, [f"cuda ; {ON_LINUX}"])
+    words = with_hash("words==1", wheels / "words-1-py3-none-any.whl")
+    assert from_mac("--require-hashes", "rainband[http]", words) == "cuda-2 httpx-99 words-1"
+
+    def install_stored(*lines):
+        environment = build(["--no-index", "--find-links wheels", *lines], tmp_path, tmp_path / "another host")
+        return sorted(path.stem for path in packages_of(environment).glob("*.dist-info"))
+
+    make_wheel(wheels, "httpx", 100)  # a newer version without that dependency
+    pins = ["httpx==99", "# every package needs a hash", "# needs no hash: httpx"]
+    assert install_stored(*pins) == ["cuda-2", "httpx-99"]
+    assert install_stored("httpx==99", words, "# dependencies need hashes: words") == ["cuda-2", "httpx-99", "words-1"]
+
+
+def test_require_hashes_accepts_the_wheel_of_a_local_package(tmp_path):
+    wheel_folder = tmp_path / ".rainband-wheels" / "0123"
+    make_wheel(wheel_folder, "shop", 1)
+    lines = ["--no-index", "# every package needs a hash"]
+    for path in "./.rainband-wheels/0123", wheel_folder.as_uri():  # on a host, and on the client
+        environment = build([*lines, f"{path}/shop-1-py3-none-any.whl"], tmp_path, tmp_path / "host")
+        assert (packages_of(environment) / "shop-1.dist-info").is_dir()
+
+
+def test_require_hashes_in_the_setting_of_a_program_is_checked(tmp_path):
+    make_wheel(tmp_path, "greeting", 1)
+    builder = TopologyBuilder("job", {"topology.requirements": ["--no-index", "-f .", "--require-hashes", "greeting"]})
+    builder.set_spout("rows", IterableSpout([1], outputs=["row"]))
+    lines = with_hash_check(builder.create_topology()).plan.config["topology.requirements"]
+    with pytest.raises(Refused, match="no hash for greeting"):
+        build(lines, tmp_path, tmp_path / "host")
