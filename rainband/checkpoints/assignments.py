@@ -14,9 +14,9 @@ from typing import NamedTuple
 
 from rainband.checkpoints.mapping import StateMapping
 from rainband.checkpoints.pieces import head_of, only_records
-from rainband.records.checkpoints import Checkpoint, CheckpointPart, GroupAssignment, Inherited, Selection
+from rainband.records.checkpoints import IN_PIECES, Checkpoint, CheckpointPart, GroupAssignment, Inherited, Selection
 from rainband.state.groups import from_to, group_count, groups_by_task, packed, unpacked
-from rainband.state.keys import TIMER_PARTS, TIMERS, lacks_pair_keys
+from rainband.state.keys import PIECES, TIMER_PARTS, TIMERS, lacks_pair_keys
 from rainband.topology.plan import ComponentPlan, Plan
 
 MAP = "MapState"
@@ -41,7 +41,7 @@ def assignments_of(checkpoint: Checkpoint, plan: Plan, tasks: Collection[int]) -
         return None
     by_task: dict[int, list[GroupAssignment]] = {}
     for before in old.components.values():
-        for table in keyed_tables(before):
+        for table in keyed_tables(before, checkpoint.has_pieces):
             name, state = successor(mapping, before, table)
             if not name or not plan.components[name].stateful:
                 continue
@@ -67,9 +67,16 @@ def has_other_code(checkpoint: Checkpoint, plan: Plan) -> bool:
     return not plan.bundle or (plan.bundle, plan.packages) != (old.bundle, old.packages)
 
 
-def keyed_tables(component: ComponentPlan) -> list[str]:
-    is_bolt = component.stateful and component.kind != "spout" and component.sink_key is None
-    return [TIMERS, *[name for name, is_shared in component.states.items() if not is_shared]] if is_bolt else []
+def keyed_tables(component: ComponentPlan, with_pieces: bool) -> list[str]:
+    if not component.stateful or component.kind == "spout" or component.sink_key is not None:
+        return []
+    states = [name for name, is_shared in component.states.items() if not is_shared]
+    return [TIMERS, *states, *[PIECES + name for name in states if with_pieces and allows_pieces(component, name)]]
+
+
+def allows_pieces(component: ComponentPlan, state: str) -> bool:
+    """Whether a keyed state has a second table on disk, for the pieces of its long lists."""
+    return IN_PIECES in component.layout and component.state_kinds.get(state) == "ListState"
 
 
 def owners_of(plan: Plan, name: str) -> list[tuple[int, int]]:
@@ -81,6 +88,9 @@ def successor(mapping: StateMapping | None, component: ComponentPlan, table: str
     """The component and the table that take over a table. The component is "" if there is none."""
     if mapping is None:
         return component.id, table
+    if table.startswith(PIECES):
+        name, state = mapping.state(component.id, table.removeprefix(PIECES))
+        return name, PIECES + state
     return mapping.state(component.id, table) if table in component.states else (mapping.component(component.id), table)
 
 
@@ -91,6 +101,8 @@ def keeps_rows(old: ComponentPlan, table: str, new: ComponentPlan, state: str) -
         is_map = component.state_kinds.get(name) == MAP
         return group_count(component), len(component.key_fields), component.has_records, is_map
 
+    if table.startswith(PIECES):
+        return allows_pieces(new, state.removeprefix(PIECES))
     is_known = table == TIMERS or table in old.state_kinds  # plans of early releases do not say the kind
     return is_known and not lacks_pair_keys(old) and form(old, table) == form(new, state)
 

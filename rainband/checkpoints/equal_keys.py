@@ -22,7 +22,7 @@ from rainband.checkpoints.parts import stored_records
 from rainband.records.checkpoints import Checkpoint
 from rainband.state import pickles
 from rainband.state.fingerprints import is_fixed_module
-from rainband.state.keys import TIMER_PARTS
+from rainband.state.keys import PIECES, TIMER_PARTS
 from rainband.state.list_edits import is_edited
 
 MAKERS = ("member", "flags", "build", "blank", "fill")
@@ -95,11 +95,13 @@ def check_keys(
         both = stored_records(part, read, skipped), stored_records(part, read, skipped, loads_as_stored)
         for loaded, stored in zip(*both, strict=True):
             name, table = mapping.old.component_of[loaded[0]], loaded[1]
-            if table in mapping.old.components[name].states and mapping.state(name, table) != NOWHERE:
-                keys.add(f"{name}.{table}", loaded, stored)
+            state = table.removeprefix(PIECES)
+            if state in mapping.old.components[name].states and mapping.state(name, state) != NOWHERE:
+                keys.add(f"{name}.{state}", loaded, stored)
             elif table.startswith(TIMER_PARTS) and mapping.component(name):
                 keys.add(name, loaded, stored)
-    for (place, _, _), which in keys.found.items():
+    # The row of a list names its key more clearly than its pieces do.
+    for (place, _, _), which in sorted(keys.found.items(), key=lambda entry: entry[0][1].startswith(PIECES)):
         what = f"{which} in '{place}' are equal in the new code, so one value would replace another"
         raise state_mismatch(what, f"Change the class so that they differ, or use --drop-state {place}")
 

@@ -93,7 +93,7 @@ def rest_of(row: Any, kind: str, error_in: Callable[[object], Exception | None])
     """A ListState or MapState keeps its other items. A State has its default again."""
     key, content, *time = row
     if kind == "ListState" and (items := [item for item in content if error_in(item) is None]):
-        return (key, items, *time)
+        return (key, type(content)(items), *time)  # an IncompleteList stays one
     if kind == "MapState" and (entries := dict([item for item in content[0].items() if error_in(item) is None])):
         return key, (entries, {name: content[1][name] for name in entries if content[1]})
     return (key,)

@@ -4,20 +4,27 @@ from __future__ import annotations
 
 import pickle
 from collections.abc import Callable, Container, Iterator
+from pathlib import Path
 
 from rainband.checkpoints.edited_lists import rebuild_lists
 from rainband.checkpoints.files import WHOLE, Loads, SavedRows, decode_block, decode_stored, read_chain
+from rainband.checkpoints.pieced_lists import join_lists
 from rainband.checkpoints.pieces import bodies_in, head_of
-from rainband.records.checkpoints import EDITS_FORMAT, CheckpointPart, Inherited
+from rainband.records.checkpoints import EDITS_FORMAT, PIECES_FORMAT, CheckpointPart, Inherited
 from rainband.state.disk.stored import only_groups, rows_in
 from rainband.state.groups import flags_of, unpacked
 
 
 def part_records(
-    part: CheckpointPart, read: Callable[[str], bytes], skipped: Container[str] = ()
+    part: CheckpointPart, read: Callable[[str], bytes], skipped: Container[str] = (), directory: Path | None = None
 ) -> Iterator[SavedRows]:
-    """The records, with each key's newest row last. The rows in `skipped` files may be left out. Raises StoreError."""
+    """The records, with each key's newest row last. The rows in `skipped` files may be left out. Raises StoreError.
+
+    A temporary file, if one is needed, goes into `directory`.
+    """
     records = stored_records(part, read, skipped)
+    if part.format >= PIECES_FORMAT and part.disk is not None and part.disk.rest_from:
+        return join_lists(records, directory)
     if part.format < EDITS_FORMAT:
         return records
     return rebuild_lists(records, allows_gaps=any(name in skipped for name in part.files))
@@ -26,7 +33,7 @@ def part_records(
 def stored_records(
     part: CheckpointPart, read: Callable[[str], bytes], skipped: Container[str] = (), loads: Loads = pickle.loads
 ) -> Iterator[SavedRows]:
-    """As `part_records`, but in the order of the files, and with the edits of long lists as they are stored."""
+    """As `part_records`, but in the order of the files, and with long lists as their stored edits or pieces."""
     if not part.has_groups:
         yield from read_chain(part.files, read, (), loads)
         return

@@ -19,10 +19,13 @@ topologies with such windows write it, so all others can return to the release b
 EDITS_FORMAT: Final = 5
 """As format 4, but long lists may be saved as edits, and `top` may keep candidates beside its ranking. A worker writes
 it only once it needs to, and only if the plan allows that."""
+PIECES_FORMAT: Final = 6
+"""As format 5, but long lists on disk may be stored in pieces. A worker writes it from its first piece on."""
 
-# Entries of a layout. They allow format 5, so a topology takes it at a deploy, and never by an upgrade alone.
+# Entries of a layout. They allow format 5 or 6, so a topology takes it at a deploy, and never by an upgrade alone.
 SAVES_EDITS: Final = "saves long lists as edits"
 KEEPS_CANDIDATES: Final = "keeps candidates"
+IN_PIECES: Final = "stores long lists in pieces"
 
 # An entry of the layout of a keyed `map` or `flat_map`, which has no state but needs its input in order.
 KEY_ORDER: Final = "order"
@@ -230,7 +233,12 @@ class Checkpoint(Record, frozen=True):
     @property
     def is_readable(self) -> bool:
         """Whether this version of rainband can read the files."""
-        return all(OLDEST_FORMAT <= part.format <= EDITS_FORMAT for part in self.parts)
+        return all(OLDEST_FORMAT <= part.format <= PIECES_FORMAT for part in self.parts)
+
+    @property
+    def has_pieces(self) -> bool:
+        """Whether long lists may be stored in pieces."""
+        return any(part.format >= PIECES_FORMAT for part in self.parts)
 
     @property
     def files(self) -> frozenset[str]:

@@ -9,6 +9,7 @@ from bisect import bisect_left, insort
 from operator import length_hint
 from typing import Any, Final
 
+from rainband.state.disk.long_lists import NO_PIECE, LongList, Pieces, is_pieced
 from rainband.state.list_edits import AFTER_ALL, EditedRows
 from rainband.state.rows import ABSENT, Row, Rows, Saved
 from rainband.state.tables import FOREVER, Call, Merge, Table
@@ -20,6 +21,8 @@ EDITED_FROM_MAXLEN: Final = 128  # a smaller list is replaced so fast that loggi
 
 
 def list_copied(row: Row) -> object:
+    if isinstance(row.value, LongList):
+        return row.value.saved()
     assert isinstance(row.value, list)
     return row.value[:]
 
@@ -32,6 +35,8 @@ class ListTable(Table):
         self.maxlen = maxlen
         self.views: dict[object, ListView] = {}
         self.edited_rows: EditedRows | None = None  # the same object as `rows`, after `save_edits`
+        self.pieces: Pieces | None = None  # on disk, if the plan allows them
+        self.cuts_lists = True  # not for an operator that reads its whole list in each call
 
     def save_edits(self) -> None:
         """Let checkpoints save only the changes of long lists. Call it while the table is empty."""
@@ -49,7 +54,11 @@ class ListTable(Table):
         if view is None:
             row = self.rows.find(key)
             items = row.value if row is not None and self.is_alive(row) else []
-            assert isinstance(items, list)
+            if isinstance(items, LongList):
+                items.pieces.is_viewed = True
+                items.pieces.latest = NO_PIECE  # it may no longer be the cached one
+            else:
+                assert isinstance(items, list)
             view = self.views[key] = ListView(self, items)
         return view
 
@@ -89,6 +98,9 @@ class ListTable(Table):
 
     def log_reads(self) -> None:
         """Tell the logs which items the call has got. A change inside a tuple stays even if the call has failed."""
+        if self.pieces is not None and self.pieces.is_viewed:
+            self.pieces.is_viewed = False
+            self.save_read_tuples()
         rows = self.edited_rows
         if rows is None or not rows.has_mutable_tuples:
             return
@@ -101,10 +113,22 @@ class ListTable(Table):
                 if positions:
                     rows.note_positions_read(row, positions)
 
+    def save_read_tuples(self) -> None:
+        for view in self.views.values():
+            if isinstance(view.row, LongList) and (view.positions_read or view.ranges_read):
+                ranges = [(start, end - length_hint(unreached)) for start, end, unreached in view.ranges_read]
+                ranges += [(position, position + 1) for position in view.positions_read]
+                view.row.save_read_tuples(ranges, view.draft_row)
+
     def store(self, key: object, view: ListView) -> None:
         row = self.row_for(key)
         self.rows.will_change(row)
         items = view.row
+        if isinstance(row.value, LongList) and row.value is not items:  # it has expired
+            row.value.replace(0, AFTER_ALL, [])
+        if isinstance(items, LongList):
+            self.store_long(row, items, view)
+            return
         if self.edited_rows is not None and self.edited_rows.logs:
             self.log_view(self.edited_rows, row, view)
         for position, value in view.changed.items():
@@ -114,9 +138,38 @@ class ListTable(Table):
         if view.start:
             del items[: view.start]
         items.extend(view.added)
-        self.rows.put(row, items or ABSENT)
+        self.put_list(row, items)
         if items:
             self.note_change(row)
+
+    def store_long(self, row: Row, items: LongList, view: ListView) -> None:
+        for position, value in view.changed.items():
+            items.replace(position, position + 1, [value])
+        for position, value in view.inserted.items():
+            items.replace(position, position, [value])
+        if view.start:
+            items.replace(0, view.start, [])
+        items.tail.extend(view.added)
+        self.rows.put(row, items.cut_tail())
+        if row.value is not ABSENT:
+            self.note_change(row)
+
+    def put_list(self, row: Row, items: list[Any]) -> None:
+        """Make these items the list of a row that has no pieces."""
+        if self.pieces is not None and self.cuts_lists and self.pieces.is_long(items):
+            self.rows.put(row, LongList(self.pieces, row.key, [], [0], 0, items.copy()).cut_tail())
+        else:
+            self.rows.put(row, items or ABSENT)
+
+    def adopt(self, row: Row, saved: Saved) -> None:
+        Table.adopt(self, row, saved)
+        content: Any = saved[1]
+        if is_pieced(content):
+            assert self.pieces is not None
+            row.value = LongList(self.pieces, row.key, content[1], content[2], content[3], content[4])
+
+    def copy_for_reader(self, row: Row) -> object:
+        return copied(row.value.copy() if isinstance(row.value, LongList) else row.value)
 
     def log_view(self, rows: EditedRows, row: Row, view: ListView) -> None:
         """Log the edits that `store` is about to make. Appending needs no entry."""
@@ -132,12 +185,19 @@ class ListTable(Table):
 
     def peek(self, key: object) -> object:
         row = self.visible_row(key)
-        return ABSENT if row is None else list_copied(row)
+        if row is None:
+            return ABSENT
+        return row.value.copy() if isinstance(row.value, LongList) else list_copied(row)
 
     def expired(self, place: object) -> None:
         row = self.rows.row(place)
+        items = row.value
+        if isinstance(items, LongList) and self.rows.is_pinned and (items.key == self.call.key or place in self.views):
+            return  # a call on a thread may still read its pieces
         self.rows.will_change(row)
         self.will_edit(row, 0, AFTER_ALL, [])
+        if isinstance(items, LongList):
+            items.replace(0, AFTER_ALL, [])
         self.rows.put(row, ABSENT)
 
     def forget(self) -> None:

@@ -149,6 +149,7 @@ class ListDrafts(CollectionDrafts):
     def write_back(self, draft: Draft) -> None:
         view: ListView = draft.values[self.name]
         stored = self.table.read(None)
+        stored.draft_row = view.row
         stored.positions_read += view.positions_read
         stored.ranges_read += view.ranges_read
         for position, value in view.changed.items():

@@ -8,6 +8,7 @@ from rainband.topology.plan import ComponentPlan
 
 KEPT_BY_KEY = frozenset(("_open", "_sessions", "_last_closed", "_since", "_lefts", "_rights"))
 TIMERS = "<timers>"
+PIECES = "<pieces>"  # followed by the name of a ListState: see disk/long_lists.py
 TIMER_PARTS = "<timers"  # how the names of all parts begin whose rows are ((key, name), time): see waits.py
 
 

@@ -20,6 +20,7 @@ PAGE_ROWS: Final = 256
 PAGE_BYTES: Final = 1 << 20
 AVERAGED_SAMPLES: Final = 128
 NEAR_END: Final = 1024  # a deque is slow to reach in its middle
+LARGE_ROWS_MAX: Final = 16
 STRIDE: Final = 104_729  # a prime, so that samples come from everywhere
 
 
@@ -46,6 +47,10 @@ class CachedRows(Rows):
         self.row_bytes = float(ROW_BYTES)
         self.page_rows = 1  # how many to read at once
         self.samples = 0
+        self.averaged = 0  # how many of them are in `row_bytes`
+        self.measured_rows = 0  # how many rows it had at the last `measure`
+        self.large_key: object = ABSENT
+        self.large_rows: dict[Row, float] = {}  # the sizes of that key's large rows, which are not in `row_bytes`
         self.on_loop: Callable[[Callable[[], Any]], Any] | None = None  # runs a function where the database is read
         self.pinned_mark: i64 = 0  # `stored_mark` when it was pinned
         self.unevicted = 0  # how many rows to evict when it is no longer pinned
@@ -152,18 +157,43 @@ class CachedRows(Rows):
         """At most so many rows cannot be evicted."""
         return min(len(self.by_key), len(self.changed) + len(self.to_copy) + len(self.storing))
 
-    def measure(self) -> None:
-        """Improve the estimate of `row_bytes` by two of the recent rows."""
-        if self.changed:
-            self.sample(self.changed[self.samples * STRIDE % len(self.changed)])
-        if self.newest:
-            self.sample(self.newest[-1 - self.samples * STRIDE % min(NEAR_END, len(self.newest))])
+    def bytes_of(self, count: int) -> float:
+        """The memory of so many rows, without the `large_rows`."""
+        return max(0, count - len(self.large_rows)) * self.row_bytes
 
-    def sample(self, row: Row) -> None:
+    def measure(self, large_bytes: float) -> None:
+        """Improve the estimate of `row_bytes` by two of the recent rows. One key may have rows above `large_bytes`."""
+        self.measured_rows = len(self.by_key)
+        for row in list(self.large_rows):
+            if row.value is ABSENT or self.by_key.get(row.key) is not row:
+                del self.large_rows[row]
+        if self.changed:
+            self.sample(self.changed[self.samples * STRIDE % len(self.changed)], large_bytes)
+        if self.newest:
+            self.sample(self.newest[-1 - self.samples * STRIDE % min(NEAR_END, len(self.newest))], large_bytes)
+
+    def sample(self, row: Row, large_bytes: float) -> None:
         self.samples += 1
         size = ROW_BYTES + memory_of(row.key) + memory_of(row.value) + self.part.memory_beside(row)
-        self.row_bytes += (size - self.row_bytes) / min(AVERAGED_SAMPLES, self.samples)
+        self.large_rows.pop(row, None)
+        if size <= large_bytes or not self.adds_large_row(row, size):
+            self.averaged += 1
+            self.row_bytes += (size - self.row_bytes) / min(AVERAGED_SAMPLES, self.averaged)
         self.page_rows = max(1, min(PAGE_ROWS, int(PAGE_BYTES / self.row_bytes)))
+
+    def adds_large_row(self, row: Row, size: float) -> bool:
+        """Set a large row apart if its key is the largest. Returns whether it is."""
+        row_key: Any = row.key
+        key = row_key[0] if self.ids.is_ambiguous(row_key) else row_key
+        if key != self.large_key:
+            if size < 2 * sum(self.large_rows.values()):  # keys that grow together must not take turns
+                return False
+            self.large_key = key
+            self.large_rows = {}
+        if len(self.large_rows) == LARGE_ROWS_MAX:
+            return False
+        self.large_rows[row] = size
+        return True
 
     def evict(self, count: int) -> None:
         """Forget up to `count` clean rows. Never during a call, which may hold on to one."""

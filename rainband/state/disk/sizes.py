@@ -28,6 +28,8 @@ def memory_of(value: Any, depth: int = 0) -> float:
         return max(size, getattr(value, "nbytes", 0))
     if isinstance(value, Tuple):
         return size + memory_of(value._values, depth)
+    if hasattr(type(value), "_memory_bytes"):  # a LongList, most of which is elsewhere
+        return float(value._memory_bytes())
     if isinstance(value, dict):
         return size + memory_of_items(value, depth) + memory_of_items(value.values(), depth)
     is_collection = isinstance(value, list | tuple | set | frozenset)

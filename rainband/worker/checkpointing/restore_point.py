@@ -62,7 +62,7 @@ class RestorePoint:
             return ()
         if not with_rows:
             checkpoint = replace(checkpoint, parts=tuple(map(without_rows, checkpoint.parts)))
-        return records_of(checkpoint, self.read, self.plan, self.tasks, self.losses)
+        return records_of(checkpoint, self.read, self.plan, self.tasks, self.losses, self.surroundings.state_directory)
 
 
 def without_rows(part: CheckpointPart) -> CheckpointPart:

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Collection, Container, Iterator, Mapping, Sequence
+from pathlib import Path
 from typing import Any
 
 from rainband.checkpoints.assignments import MAP, assignments_of, needed_files, selected
@@ -33,6 +34,7 @@ from rainband.checkpoints.identity import names_in_key
 from rainband.checkpoints.losses import Losses, state_mismatch
 from rainband.checkpoints.mapping import Place, StateMapping, how_to_fix, key_width
 from rainband.checkpoints.parts import part_records
+from rainband.checkpoints.pieced_lists import only_complete
 from rainband.checkpoints.positions import decode_position, merged_positions, pickle_types_of
 from rainband.error_kinds import STATE_MISMATCH, with_reason
 from rainband.errors import Refused, StoreError
@@ -66,11 +68,12 @@ def records_of(
     plan: Plan,
     here: Collection[int],
     losses: Losses | None = None,
+    directory: Path | None = None,
 ) -> Iterator[SavedRows]:
     """The records of a checkpoint or savepoint, converted for the tasks of `plan`, in the order in which to restore
     them. Values that cannot be loaded go to `losses`.
 
-    Skips most of what is not for the tasks `here`. Raises StoreError.
+    Skips most of what is not for the tasks `here`. See `part_records` for `directory`. Raises StoreError.
     """
     losses = losses or Losses()
     if checkpoint.plan:
@@ -83,15 +86,20 @@ def records_of(
         redistribution = Redistribution(
             StateMapping(checkpoint, plan), keeps_groups=assignments_of(checkpoint, plan, ()) is not None
         )
-        yield from redistribution.convert(saved_records(checkpoint, read_needed, here, unneeded), losses)
+        records = redistribution.convert(saved_records(checkpoint, read_needed, here, unneeded, directory), losses)
     else:
-        yield from (losses.sift(record, plan) for record in saved_records(checkpoint, read, here))
+        records = (losses.sift(record, plan) for record in saved_records(checkpoint, read, here, (), directory))
+    yield from only_complete(records, here) if checkpoint.has_pieces else records
     if not checkpoint.skips_unloadable:
         losses.check()
 
 
 def saved_records(
-    checkpoint: Checkpoint, read: Callable[[str], bytes], here: Container[int], skipped: Container[str] = ()
+    checkpoint: Checkpoint,
+    read: Callable[[str], bytes],
+    here: Container[int],
+    skipped: Container[str] = (),
+    directory: Path | None = None,
 ) -> Iterator[SavedRows]:
     """The records as they were saved. The rows in `skipped` files may be left out. Raises StoreError."""
     if not checkpoint.is_readable:
@@ -99,7 +107,7 @@ def saved_records(
         raise StoreError("another version of rainband saved the state, in a format that this one cannot read", fix)
     for part in checkpoint.parts:
         if checkpoint.plan or any(task in here for task in part.tasks):
-            yield from part_records(part, read, skipped)
+            yield from part_records(part, read, skipped, directory)
     if checkpoint.spout_positions:
         yield from records_of_positions(checkpoint.spout_positions, Plan.decode(checkpoint.plan))
 
@@ -123,6 +131,7 @@ def check_savepoint(
     plan: Plan,
     checked: Container[str] = (),
     is_early: bool = False,
+    directory: Path | None = None,
 ) -> str:
     """Load a savepoint with the code in this process, and keep nothing. Raises Refused if data would be lost.
 
@@ -132,7 +141,7 @@ def check_savepoint(
     redistribution, losses = Redistribution(StateMapping(savepoint, plan)), Losses()
     cannot = f"{plan.name} cannot continue from this savepoint"
     try:
-        saved = saved_records(savepoint, read, (), checked)
+        saved = saved_records(savepoint, read, (), checked, directory)
         records = (one for one in saved if not (is_early and one[1] in WHOLE))
         converted_keys = ConvertedKeys(redistribution.mapping)
         for record in redistribution.mapped(records, losses):

@@ -61,7 +61,7 @@ def load_state(home: Path, plan: Plan, request: CheckLoad, nimbus: NimbusConnect
         if request.warm_ups:
             return LoadResult()
         read = SavepointFiles(savepoint, {}, home.parent, home, nimbus.call).read
-        unloadable = check_savepoint(savepoint, read, plan, checked=set(request.checked), is_early=request.is_early)
+        unloadable = check_savepoint(savepoint, read, plan, set(request.checked), request.is_early, directory=home)
     except RainbandError as error:
         return LoadResult(error.message, error.fix, reason=error.subcode)
     except OSError as error:
