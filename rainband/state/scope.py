@@ -51,6 +51,7 @@ class Scope:
         """The name of the user's callback that is about to run. Set it, so that outages are tracked per callback."""
         self.changed: set[tuple[object, object]] = set()
         """The keys and records that are due for an early result."""
+        self._early_due: dict[tuple[Any, Any], None] = {}  # what is left of the last interval, in reverse order
         self._early_retries: dict[tuple[Any, Any], tuple[int, float]] = {}  # see `EarlyRetries`
         self.send_late = send_late
         """`send_late(tup, reason)` sends the tuple to the stream `late`."""
@@ -92,6 +93,8 @@ class Scope:
             table.erase()
         if self.changed:
             self.changed.discard((self._call.key, record))
+        if self._early_due:
+            self._early_due.pop((self._call.key, record), None)
         if self._early_retries:
             self._early_retries.pop((self._call.key, record), None)
 

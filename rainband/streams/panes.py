@@ -10,9 +10,11 @@ result of the elements of each key and pane.
 
 from __future__ import annotations
 
+from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Mapping
 from functools import reduce
 from math import inf, nextafter
+from operator import itemgetter
 from typing import Any, Final
 
 from rainband import ListEditor, Operator, Scope, Tuple, UsageError
@@ -24,6 +26,8 @@ from rainband.windows import Aligned, before, describe
 TIME_MAX: Final = 1e11  # a calendar may fail beyond it, which must be a letter of the element
 new_tuple: Final[Any] = tuple.__new__  # twice as fast as the constructor of a named tuple
 CLOSE: Final = "close"  # the one timer of a key, for its next window
+PANE_START: Final = itemgetter(0)
+EARLY_PER_CALL: Final = 500
 
 
 class Panes:
@@ -142,8 +146,8 @@ class PaneOperator(Operator):
         panes, start = self.arriving, self.start
         kept = self.kept.read()
         position = len(kept)
-        while position > 0 and kept[position - 1][0] > start:
-            position -= 1
+        if position > 0 and kept[position - 1][0] > start:
+            position = bisect_right(kept, start, key=PANE_START)
         if position > 0 and kept[position - 1][0] == start:
             self.kept.replace(position - 1, position, [(start, self.aggregate.merge(kept[position - 1][1], partial))])
         else:
@@ -167,8 +171,11 @@ class PaneOperator(Operator):
         spans: list[Any] = [record] if isinstance(record, tuple) else []
         if record == CLOSE:
             spans = sorted({span for pane in kept for span in self.bolt.window.spans(pane[0])})
-        for start, end in spans:
-            partials = [pane[1] for pane in kept if start <= pane[0] < end]
+        for span in spans[EARLY_PER_CALL:]:  # they follow at the next interval, in calls of their own
+            self.scope.note_changed(span)
+        for start, end in spans[:EARLY_PER_CALL]:
+            first, stop = bisect_left(kept, start, key=PANE_START), bisect_left(kept, end, key=PANE_START)
+            partials = [pane[1] for pane in kept[first:stop]]
             if partials and end > self.scope.clock:
                 self.scope.time = before(end)
                 value = self.aggregate.result(reduce(self.aggregate.merge, partials))

@@ -36,6 +36,7 @@ class TimerCalls:
         self.ends_with_input = ends_with_input
         self.unemitted: Iterator[Any] = iter(())  # the records whose early results a restart may have lost
         self.on_interval: Any = getattr(self.state.operator, "on_interval", None)
+        self.early_due = self.state.scope._early_due
         self.early_retries = EarlyRetries(transaction.retry_queue.policy, self.state.scope._early_retries)
 
     def begin(self, timer: FiredTimer, again: FailedWork | None) -> bool:
@@ -98,18 +99,26 @@ class TimerCalls:
             self.unemitted = self.state.timers.rows.pairs()
 
     def emit_early_results(self) -> None:
-        """Call the operator's `on_interval` for each record that has changed, or whose retry is due."""
-        scope, call = self.state.scope, self.call
-        scope.changed.update(islice(self.unemitted, EARLY_FROM_DISK if self.state.timers.rows.is_cache else None))
-        retries = self.early_retries
-        now = self.task.run_queue.now
-        due = retries.list_due(scope.changed, now)
-        # Clear it first, because the calls below may change records again.
-        scope.changed.clear()
-        if not due or self.time.timer_trees is None:
+        """Queue each record that has changed, or whose retry is due. The next turns call `run_early` for them."""
+        if self.early_due or self.time.timer_trees is None:
             return
+        scope = self.state.scope
+        scope.changed.update(islice(self.unemitted, EARLY_FROM_DISK if self.state.timers.rows.is_cache else None))
+        due = self.early_retries.list_due(scope.changed, self.task.run_queue.now)
+        scope.changed.clear()
+        if due:
+            self.early_due.update(dict.fromkeys(reversed(due)))
+            self.task.run_queue.mark_ready(self.task)
+
+    def run_early(self, limit: int) -> int:
+        """Call the operator's `on_interval` for up to `limit` queued records. Returns how many are done."""
+        call, retries, now = self.call, self.early_retries, self.task.run_queue.now
         tree = self.time.begin_tree()
-        for key, record in due:
+        done = 0
+        while self.early_due and done < limit and self.task.gate.blocked == 0:
+            key, record = self.early_due.popitem()[0]
+            done += 1
+            self.task.stats.other_work += 1
             if retries.defer_if_paused((key, record), now):
                 continue
             call.begin(key, self.time.input_watermark)
@@ -123,6 +132,7 @@ class TimerCalls:
                 self.retry_early_result(key, record, error)
             self.transaction.emitter.send(tree)
         self.task.run_queue.release(tree)
+        return done
 
     def retry_early_result(self, key: object, record: object, error: BaseException) -> None:
         queue = self.transaction.retry_queue
