@@ -87,6 +87,7 @@ class AsofOperator(Operator):
     def __init__(self, bolt: Any) -> None:
         super().__init__(bolt)
         self.required_inputs = {"table": (bolt.table, "default") if isinstance(bolt.table, str) else bolt.table}
+        self.newest_rows: dict[object, float] = {}  # see `newest_row_at`
 
     def problems(self) -> Iterable[str]:
         if not self.bolt_defines("match"):
@@ -103,16 +104,26 @@ class AsofOperator(Operator):
         bolt, scope, waiting = self.bolt, self.scope, self.waiting.read()
         is_row = not bolt._is_element(tup)
         if is_row and bolt._is_deletion(tup):  # it often has no time of its own, so it follows the rows before it
-            time = max([tup.time, bolt._row_at, *[other.time for other in waiting if not bolt._is_element(other)]])
+            time = max(tup.time, bolt._row_at, self.newest_row_at(waiting))
             tup = Tuple.of(tup.values, tup.fields, tup.component, tup.stream, time)
         if tup.time >= scope.clock:
             position = bisect_right(waiting, self.order_of(tup), key=self.order_of)
             self.waiting.replace(position, position, [tup])
             scope.set_timer_before(tup.time, "next")
+            if is_row and self.newest_rows and bolt.key in self.newest_rows:
+                self.newest_rows[bolt.key] = max(tup.time, self.newest_rows[bolt.key])
         elif is_row and tup.time >= bolt._row_at:
             self.take(tup)  # it has missed some tuples, but the later ones must not get an older row
         else:
             scope.send_late(tup, f"the watermark is already at {scope.clock:.15g}")
+
+    def newest_row_at(self, waiting: Sequence[Tuple]) -> float:
+        """The time of the newest table row that waits. It is cached while tuples of the key wait."""
+        key = self.bolt.key
+        if waiting and key not in self.newest_rows:
+            times = (tup.time for tup in reversed(waiting) if not self.bolt._is_element(tup))
+            self.newest_rows[key] = next(times, -inf)
+        return self.newest_rows.get(key, -inf)
 
     def on_timer(self, at: float, name: Any) -> None:
         self.take(self.take_next())
@@ -129,6 +140,8 @@ class AsofOperator(Operator):
         self.waiting.replace(0, 1, [])
         if following:
             self.scope.set_timer(following[0].time, "next")
+        elif self.newest_rows:
+            self.newest_rows.pop(self.bolt.key, None)
         tup: Tuple = first
         return tup
 
