@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from fnmatch import fnmatchcase
 
+from rainband.topology.pattern_index import PatternIndex
 from rainband.topology.plan import ComponentPlan, Plan
 
 
@@ -16,7 +17,7 @@ def difference(old: ComponentPlan, new: ComponentPlan) -> str:
     """How the input of the spout `new` is known to differ from that of `old`, or ""."""
     for entry, before in old.reads.items():
         now = new.reads.get(entry)
-        if before and now and not any(covers(one, other) or covers(other, one) for one in before for other in now):
+        if before and now and not covers_any(before, now) and not covers_any(now, before):
             return f"its {entry} was {before[0]}, but is now {now[0]}"
     return ""
 
@@ -24,6 +25,11 @@ def difference(old: ComponentPlan, new: ComponentPlan) -> str:
 def reads_the_same(old: ComponentPlan, new: ComponentPlan) -> bool:
     """Whether both spouts say what they read, and the position of one means the same to the other."""
     return bool(old.reads and new.reads) and old.type_name == new.type_name and not difference(old, new)
+
+
+def covers_any(patterns: Iterable[str], names: Iterable[str]) -> bool:
+    index = PatternIndex(patterns)
+    return any(covers(pattern, name) for name in names for pattern in index.candidates(name))
 
 
 def covers(pattern: str, name: str) -> bool:

@@ -24,10 +24,11 @@ from rainband.formats.fields import Decoded
 from rainband.sources.contract import Block, Reader, Source, SourceContext
 from rainband.sources.deletions import DELETE
 from rainband.sources.files.finding import Entry, Files, LocalFiles
-from rainband.sources.files.moving import matches
+from rainband.sources.files.moving import patterns_matching
 from rainband.sources.files.source import FOLLOW_S, LISTED_PER_S, REMOTE_FOLLOW_S, SETTLE_S
 from rainband.sources.files.streams import PIECE, Content, Damaged
 from rainband.sources.files.text import BLOCK_BYTES
+from rainband.topology.pattern_index import PatternIndex
 
 PARTITION = "//changes"  # which is no file's name
 CHANGE_FIELDS = ("path", "op")
@@ -116,6 +117,8 @@ class ChangeReader(Reader):
     def __init__(self, source: FileChanges, position: Any) -> None:
         self.source = source
         self.files = source.find(source.context)
+        is_local = isinstance(self.files, LocalFiles)
+        self.patterns = PatternIndex(map(os.path.normpath, self.files.patterns) if is_local else self.files.patterns)
         self.position = position
         revision, is_snapshot, known, announced = (0, True, (), ()) if position is None else position
         self.revision: int = revision
@@ -211,10 +214,8 @@ class ChangeReader(Reader):
 
     def _deletion(self, path: str) -> Change | None:
         """Listings skip some folders that cannot be read, so look for the file itself. Raises OSError."""
-        for pattern in self.files.patterns:
-            normal = os.path.normpath(pattern) if isinstance(self.files, LocalFiles) else pattern
-            if matches(normal, path) and not self.files.is_deleted(path, normal):
-                return None
+        if not all(self.files.is_deleted(path, pattern) for pattern in patterns_matching(self.patterns, path)):
+            return None
         self.revision += 1
         _, _, emitted = self.known.pop(path)
         self.announced.discard(path)

@@ -10,15 +10,17 @@ for yesterday's, which has been deleted.
 from __future__ import annotations
 
 import os
-from collections import defaultdict
+from collections import defaultdict, deque
 from collections.abc import Callable, Mapping, Sequence
 from fnmatch import fnmatchcase
 from functools import cache
+from itertools import chain
 from typing import Any
 from urllib.parse import urlsplit
 
 from rainband.sources.files.finding import Entry, Files, LocalFiles
 from rainband.sources.files.tracking import Position, path_of
+from rainband.topology.pattern_index import PatternIndex
 
 
 def paths_read(patterns: Sequence[str], folder: str) -> dict[str, list[str]]:
@@ -35,7 +37,8 @@ def paths_read(patterns: Sequence[str], folder: str) -> dict[str, list[str]]:
 
 def moved_files(positions: Mapping[str, Any], files: Files, head_of: Callable[[Entry], bytes]) -> dict[str, str]:
     """The new name of each partition whose file has another path now."""
-    lost = [name for name in positions if not any(matches(pattern, path_of(name)) for pattern in files.patterns)]
+    patterns = PatternIndex(files.patterns)
+    lost = [name for name in positions if not patterns_matching(patterns, path_of(name))]
     if not lost:
         return {}
     entries, known, head_of = files.matching(), set(map(path_of, positions)), cache(head_of)
@@ -45,7 +48,7 @@ def moved_files(positions: Mapping[str, Any], files: Files, head_of: Callable[[E
         return os.path.realpath(os.path.join(files.folder, folder)) if isinstance(files, LocalFiles) else folder
 
     folders = {real(folder): folder for folder in {os.path.dirname(entry.path) for entry in entries}}
-    free: defaultdict[object, list[Entry]] = defaultdict(list)  # by name, and by inode
+    free: defaultdict[object, deque[Entry]] = defaultdict(deque)  # by name, and by inode
     for entry in entries:
         if entry.path not in known:
             for sign in filter(None, (os.path.basename(entry.path), entry.inode)):
@@ -55,7 +58,9 @@ def moved_files(positions: Mapping[str, Any], files: Files, head_of: Callable[[E
     for name in sorted(lost):
         path, position = path_of(name), Position(*positions[name])
         folder, file = os.path.split(path)
-        candidates = [*free[position.inode], *free[file]] if position.head_size else []
+        while free[file] and free[file][0].path in taken:  # thousands of folders may have a file of this name
+            free[file].popleft()
+        candidates = chain(free[position.inode], free[file]) if position.head_size else ()
         fitting = (entry.path for entry in candidates if entry.path not in taken and position.fits(head_of(entry)))
         if real(folder) in folders and folders[real(folder)] != folder:
             new = os.path.join(folders[real(folder)], file) + name.removeprefix(path)
@@ -65,6 +70,10 @@ def moved_files(positions: Mapping[str, Any], files: Files, head_of: Callable[[E
             found[name] = new
             taken.add(new)
     return found
+
+
+def patterns_matching(patterns: PatternIndex, path: str) -> list[str]:
+    return [pattern for pattern in patterns.candidates(path) if matches(pattern, path)]
 
 
 def matches(pattern: str, path: str) -> bool:

@@ -11,10 +11,11 @@ from __future__ import annotations
 
 import os
 import re
+from collections import defaultdict
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from functools import cache
-from itertools import count
+from functools import cache, cached_property
+from itertools import chain, count
 from math import inf
 from typing import NamedTuple
 from zlib import crc32
@@ -69,6 +70,14 @@ class Listing:
         self.by_inode = {entry.inode: entry for entry in entries if entry.inode}
         self.head_of = cache(head_of)
 
+    @cached_property
+    def families(self) -> defaultdict[str, list[Entry]]:
+        """The files that were free when it was first used, by `family_of`."""
+        families = defaultdict(list)
+        for path, entry in self.free.items():
+            families[family_of(path)].append(entry)
+        return families
+
     def claim(self, file: Tracked, candidates: Iterable[Entry | None]) -> bool:
         """Give `file` the first candidate that has its content. Returns whether there is one."""
         position, not_in = file.position, file.not_in
@@ -106,8 +115,9 @@ class Tracker:
         self._find([file for file in known if not file.position.head_size], listing)  # anything fits these
         missed = [entry for entry in beside if entry.changed_at > self.since.get(_original_of(entry.path), inf)]
         new = [entry for entry in [*missed, *matching] if entry.path in listing.free]
-        if self.rotated:
-            new = [entry for entry in new if not _is_copy(entry, known, listing.head_of)]
+        if self.rotated and new:
+            kin = _by_original([file.entry for file in known if file.entry and not file.is_gone])
+            new = [entry for entry in new if not _is_copy(entry, kin, listing.head_of)]
             new.sort(key=lambda entry: entry.changed_at if _original_of(entry.path) else inf)
         for entry in new:
             names = (entry.path if number == 1 else f"{entry.path}//{number}" for number in count(1))
@@ -118,10 +128,8 @@ class Tracker:
         if self.rotated:
             files = [file for file in files if not listing.claim(file, [listing.by_inode.get(file.position.inode)])]
         for file in files:
-            candidates = [listing.free.get(file.path)]
-            if self.rotated and file.position.head_size:
-                candidates += [entry for path, entry in listing.free.items() if family_of(path) == family_of(file.path)]
-            file.is_gone = not listing.claim(file, candidates)
+            family = listing.families[family_of(file.path)] if self.rotated and file.position.head_size else []
+            file.is_gone = not listing.claim(file, chain([listing.free.get(file.path)], family))
             file.was_replaced = file.is_gone and file.path in listing.paths
 
 
@@ -143,9 +151,16 @@ def _original_of(path: str) -> str:
     return os.path.join(folder, found[1]) if found else ""
 
 
-def _is_copy(entry: Entry, known: list[Tracked], head_of: Callable[[Entry], bytes]) -> bool:
+def _by_original(entries: list[Entry]) -> defaultdict[str, list[Entry]]:
+    """The files by their own path, and by the one that they were rotated from."""
+    kin = defaultdict(list)
+    for entry in entries:
+        kin[entry.path].append(entry)
+        kin[_original_of(entry.path)].append(entry)
+    return kin
+
+
+def _is_copy(entry: Entry, kin: defaultdict[str, list[Entry]], head_of: Callable[[Entry], bytes]) -> bool:
     """Whether a rotation is copying or compressing a known file into this one."""
     original = _original_of(entry.path) or os.path.splitext(entry.path)[0]
-    others = [file.entry for file in known if file.path.startswith(original) and file.entry and not file.is_gone]
-    kin = [other for other in others if original in (other.path, _original_of(other.path))]
-    return any(head_of(other).startswith(head_of(entry)) for other in kin)
+    return any(head_of(other).startswith(head_of(entry)) for other in kin[original])
