@@ -46,7 +46,7 @@ def lines(found: Profile, name: str, wanted: str | None) -> Iterator[str]:
         totals[stack.component] += stack.count
     shown = [component for component, _ in totals.most_common() if wanted in (None, component)]
     for component in shown:
-        yield f"{component}: in its code {100 * totals[component] / max(1, found.samples):.0f} % of the time"
+        yield f"{component}: in its code {100 * totals[component] / max(1, found.samples):.0f}% of the time"
         yield from calls([stack for stack in found.stacks if stack.component == component], totals[component], 0)
     if not shown:
         yield f"no code from {wanted or name} ran during sampling"
@@ -60,6 +60,6 @@ def calls(stacks: Sequence[ProfiledStack], total: int, depth: int) -> Iterator[s
             counts[stack.frames[depth]] += stack.count
     for frame, count in counts.most_common():
         if count >= SHARE_MIN * total:
-            yield f"{100 * count / total:5.0f} %  {'  ' * depth}{one_line(frame)}"
+            yield f"{100 * count / total:5.0f}%  {'  ' * depth}{one_line(frame)}"
             below = [stack for stack in stacks if len(stack.frames) > depth and stack.frames[depth] == frame]
             yield from calls(below, total, depth + 1)

@@ -17,6 +17,7 @@ from pathlib import PurePath
 from types import FrameType
 
 from rainband.clock import Clock
+from rainband.metrics.causes import NOT_THEIRS
 from rainband.records.questions import AskProfile, Profile, ProfiledStack
 
 INTERVAL_S = 0.005
@@ -24,8 +25,9 @@ SWITCH_S = 0.0001
 STACKS_MAX = 200
 FRAMES_MAX = 40
 OWN = str(PurePath(__file__).parents[2])
+CONNECTORS = ("rainband.sinks.", "rainband.sources.", "rainband.tables.")
 
-Frame = tuple[str, int, str]  # file, line, function
+Frame = tuple[str, int, str]  # file, line, function. A folded library has only its name, in place of the function
 ITSELF: Frame = ("", 0, "")
 
 
@@ -86,19 +88,33 @@ def stack_of(innermost: FrameType | None, owners: Mapping[int, str]) -> tuple[st
     for position, frame in enumerate(frames):
         code = frame.f_code
         if code.co_varnames[:1] == ("self",) and (owner := owners.get(id(frame.f_locals.get("self")))) is not None:
-            return owner, shown(frames[position : position + FRAMES_MAX])
+            return owner, shown(frames[position:])[:FRAMES_MAX]
     return None
 
 
 def shown(frames: Iterable[FrameType]) -> tuple[Frame, ...]:
-    """The frames of user code, and ITSELF if that has called rainband, or if a window or join is running."""
+    """The frames of user code, and ITSELF if that has called rainband, or if a window or join is running.
+
+    Consecutive frames of libraries are folded into one, which is named after the library that was called.
+    """
     found: list[Frame] = []
+    users_package = None  # it may be installed like a library
     for frame in frames:
         code = frame.f_code
-        if not code.co_filename.startswith(OWN):
+        module = str(frame.f_globals.get("__name__", ""))
+        package = module.partition(".")[0]
+        if code.co_filename.startswith(OWN):
+            if found:
+                return (*found, ITSELF)
+            if module.startswith(CONNECTORS):
+                users_package = ""
+            continue
+        if users_package is None:
+            users_package = package
+        if package == users_package or not any(part in code.co_filename for part in NOT_THEIRS):
             found.append((code.co_filename, frame.f_lineno, code.co_name))
-        elif found:
-            return (*found, ITSELF)
+        elif not found or found[-1][0]:
+            found.append(("", 0, package))
     return tuple(found) or (ITSELF,)
 
 
@@ -107,5 +123,7 @@ def text_of(frame: Frame) -> str:
     file, line, function = frame
     if frame == ITSELF:
         return "rainband itself"
+    if not file:
+        return f"{function} (library)"
     source = linecache.getline(file, line).strip()
     return f"{PurePath(file).name}:{line} {function}" + (f": {source}" if source else "")
