@@ -42,6 +42,8 @@ def print_review(topology: str, review: Review, output: DeployOutput, is_dry_run
         label = review.labels.get(outcome.component)
         who = f"{outcome.component} ({label})" if label else outcome.component or topology
         parts = [who, outcome.result, ". ".join(filter(None, (outcome.why, outcome.fix)))]
+        if outcome.result == "continues" and outcome.why.startswith("with "):
+            parts[1:] = [" ".join(parts[1:])]
         output.report(one_line(": ".join(filter(None, parts))))
     for line in review.repeats:
         output.report(line)

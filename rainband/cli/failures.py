@@ -115,12 +115,14 @@ class FirstErrors:
 
     def advise(self, statistics: Statistics) -> None:
         """Report, once each, the options that settle why many rows wait or were dead-lettered."""
-        from rainband.metrics.retry_advice import after_error, for_dead_letters
+        from rainband.metrics.retry_advice import ROWS_WAIT, after_error, for_dead_letters, for_outage
 
         for name, component in statistics.components.items():
-            is_waiting = component.outage or component.held_up  # ordinary retries end by themselves
+            for_waiting = component.advice if component.held_up else ""  # ordinary retries end by themselves
+            if component.outage and (component.advice or component.retry_error):
+                for_waiting = f"{ROWS_WAIT} {for_outage(component)}"
             for error, advice in (
-                (component.retry_error, component.advice if is_waiting else ""),
+                (component.retry_error, for_waiting),
                 (component.dead_letter_error, for_dead_letters(component, statistics)),
             ):
                 if advice and (line := f"{name}: {advice}") not in self.advised:

@@ -7,7 +7,7 @@ is at its limit.
 
 >>> lines = ComponentStatistics("lines", kind="spout", tasks=1)
 >>> print(diagnose(Statistics("wc", window_s=5.0, components={"lines": lines})).text)
-Keeping up, with spare capacity: `lines` is waiting for new rows 100 % of the time.
+Keeping up, with spare capacity: `lines` is waiting for new rows 100% of the time.
 """
 
 from __future__ import annotations
@@ -422,8 +422,8 @@ def _waiting_for(statistics: Statistics, name: str) -> list[str]:
 
 
 def percent(part: float) -> str:
-    """0.937 as "94 %"."""
-    return f"{100 * part:.0f} %"
+    """0.937 as "94%"."""
+    return f"{100 * part:.0f}%"
 
 
 def milliseconds(seconds: float) -> str:

@@ -29,6 +29,7 @@ from rainband.metrics.new_errors import Deploy
 from rainband.metrics.proofs import degraded, failing
 from rainband.metrics.proofs import rows as rows
 from rainband.metrics.releases import find_mixed_releases
+from rainband.metrics.row_safety import with_row_safety
 from rainband.metrics.terms import USUAL_TERMS, Terms
 from rainband.metrics.trends import MANY_ROWS, STUCK_S, Lately, Trend
 from rainband.records.health import Finding, Health, Verdict, see, text_of
@@ -73,7 +74,7 @@ def with_health(
             findings.append(obstacle)
         if component.held_up and not component.outage:
             text = sentence(f"`{name}` is delayed: {component.held_up}")
-            findings.append(degraded("held_up", text, advice_on_retries(component), name))
+            findings.append(degraded("held_up", text, component.advice, name))
         if component.degraded:
             text = sentence(f"`{name}` is degraded: {component.degraded}")
             findings.append(degraded("reported", text, see("errors", now.name, name), name))
@@ -82,7 +83,7 @@ def with_health(
         findings += given_up_before(now, lately)
     if write_error:
         text = sentence(f"Checkpoints are failing because {write_error}")
-        cure = "Free up space or repair the storage. Checkpoints will resume without data loss."
+        cure = "Free up space or repair the storage. Checkpoints will then resume without data loss."
         findings.append(failing("no_checkpoint", text, cure))
     if has_state:
         findings += of_memory(now.workers)
@@ -98,7 +99,8 @@ def with_health(
     notes = find_mixed_releases(now)
     if not findings:
         return msgspec.structs.replace(now, health=Health(findings=tuple(notes))) if notes else now
-    findings = list(blame_deploy(sorted(findings, key=rank), now, lately, has_state))
+    blamed = blame_deploy(sorted(findings, key=rank), now, lately, has_state)
+    findings = [with_row_safety(finding, now, terms) for finding in blamed]
     worst, diagnosis = findings[0], now.diagnosis
     as_worst = worst.text, worst.hint or worst.cure, worst.component
     if worst.kind == "silent" and worst.verdict is Verdict.FAILING and diagnosis.cause is not Cause.MISSING_WORKERS:
@@ -156,10 +158,12 @@ def with_rollback(finding: Finding, error: ErrorRecord | None, deploy: Deploy, n
     may_be_outage = error is not None and error.code == SERVICE
     hint = finding.hint or see("errors", now.name)
     doubt = ""
+    options = ""
     if may_be_outage:
-        doubt = hint.advice
+        doubt = retry_advice.CHECK_SERVICE
+        options = hint.advice.removeprefix(retry_advice.CHECK_ERROR).removeprefix(doubt)
     elif 0 < finding.rows < MANY_ROWS:  # the previous version may never have met such a row
-        doubt = "So few rows may be bad by chance."
+        doubt = "With so few failures, the cause may also be bad input."
     repair = now.window_repair
     if repair is not None and repair.rollback_to and not repair.is_fixed:
         advice = f"{doubt} {repair.advice}"
@@ -168,12 +172,12 @@ def with_rollback(finding: Finding, error: ErrorRecord | None, deploy: Deploy, n
         with_state = deploy.needs_old_state
         command = f"rainband rollback {now.name}" + (f" --with-state --to {deploy.rollback_to}" if with_state else "")
         advice = f"Deploy a fix, or undo the deploy ({command})."
-        if doubt or may_be_outage:
+        if doubt:
             advice = f"{doubt} If the deploy is the cause, undo it ({command})."
         if repair is not None and not repair.rollback_to and is_about_replays(finding, now):
             advice += f" {repair.advice}"
         finding = msgspec.structs.replace(finding, rollback_to=deploy.rollback_to, rollback_with_state=with_state)
-    hint = msgspec.structs.replace(hint, advice=advice.strip())
+    hint = msgspec.structs.replace(hint, advice=f"{advice.strip()} {options.strip()}".strip())
     return msgspec.structs.replace(finding, text=sentence(f"{finding.text} {blame}"), cure=text_of(hint), hint=hint)
 
 
@@ -279,8 +283,8 @@ def obstacle_of(now: Statistics, component: ComponentStatistics, trend: Trend, t
     """The worst thing that keeps a component from its work."""
     name, is_spout = component.component, component.kind == "spout"
     see_errors = see("errors", now.name, name)
-    advice = see("errors", now.name, name, advice=component.advice)
     if component.outage:
+        advice = see("errors", now.name, name, advice="" if is_spout else retry_advice.for_outage(component))
         kind, state = ("source_down", "is down") if is_spout else ("stuck", "is stuck")
         return failing(kind, sentence(f"`{name}` {state}: {component.outage}"), advice, name)
     if component.refused:
@@ -314,16 +318,11 @@ def obstacle_of(now: Statistics, component: ComponentStatistics, trend: Trend, t
     return None
 
 
-def advice_on_retries(component: ComponentStatistics) -> str:
-    """For a finding that, unlike that of an outage, does not quote the error itself."""
-    return retry_advice.after_error(component.retry_error, component.advice)
-
-
 def failures_of(now: Statistics, component: ComponentStatistics, trend: Trend) -> Finding | None:
     """Tuples that fail, or wait for another try."""
     name, failed_per_s, is_spout = component.component, component.failed_per_s, component.kind == "spout"
     kind = "trees_fail" if is_spout else "tuples_fail"
-    cure = see("errors", now.name, *([] if is_spout else [name]), advice=advice_on_retries(component))
+    cure = see("errors", now.name, *([] if is_spout else [name]), advice=component.advice)
     rows_per_s = component.emitted_per_s if is_spout else component.executed_per_s
     if failed_per_s >= max(FAILS_MIN, SOME_FAIL * rows_per_s):
         part = failed_per_s / max(failed_per_s, rows_per_s)
@@ -343,7 +342,9 @@ def given_up(now: Statistics, component: ComponentStatistics, trend: Trend) -> I
     most = max(MANY_ROWS, FAILS * (trend.emitted if component.kind == "spout" else trend.executed))
     if trend.dead_letters:
         text = f"`{name}` has dead-lettered {rows(trend.dead_letters)} in the last minute."
-        advice = retry_advice.after_error(component.dead_letter_error, retry_advice.for_dead_letters(component, now))
+        advice = retry_advice.for_dead_letters(component, now)
+        if component.stored_dead_letters and not component.replays_late_for:  # see `with_window_repair`
+            advice = f"Fix the cause, and then replay the dead letters. {advice}".strip()
         cure = see("dead-letters", topology, advice=advice)
         verdict = Verdict.FAILING if trend.dead_letters >= most else Verdict.DEGRADED
         yield Finding.of(verdict, "dead_letters", text, cure, name, rows=trend.dead_letters)

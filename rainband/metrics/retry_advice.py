@@ -4,15 +4,24 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from rainband.error_kinds import FUNCTION_NETWORK_ERRORS
+from rainband.error_kinds import FUNCTION_NETWORK_ERRORS, SERVICE
 from rainband.records.statistics import ComponentStatistics, Statistics
 
 MANY_LETTERS = 10
-OUTAGE_ADVICE = "Check the services that it needs. Rows are retried, and none is dead-lettered for an hour"
+OUTAGE_ADVICE = "Rows are retried, and none is dead-lettered for an hour. Check the services that it needs"
+ROWS_WAIT = "Rows are safe: they wait, and none is dead-lettered for an hour."
+CHECK_SERVICE = "Check the service that it calls."
+CHECK_ERROR = "Check the error for an outage, a bug or bad data."
 RAISE_RETRY_LATER = (
     "A Python function has raised network errors, for which SQL dead-letters the row. To make rows wait instead, "
     "catch them in the function and raise RetryLater."
 )
+
+
+def for_outage(component: ComponentStatistics) -> str:
+    """Return the next step for a bolt in an outage, followed by the options that its tasks suggest."""
+    step = CHECK_SERVICE if component.outage_kind == SERVICE else CHECK_ERROR
+    return f"{step} {component.advice}".strip()
 
 
 def for_waiting_rows(errors: Sequence[str]) -> str:

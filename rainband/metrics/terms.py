@@ -52,6 +52,7 @@ class Terms:
     has_state: bool = False
     checkpoint_interval_s: float = 1.0
     find_refusal: FindRefusal | None = None
+    replays_failed_rows: bool = False  # every spout does, without the user's code
 
     def of(self, component: str) -> ComponentTerms:
         return self.components.get(component) or ComponentTerms()

@@ -9,7 +9,7 @@ from rainband.records import measures
 from rainband.records.checkpoints import CheckpointPart, PacedCheckpoint
 from rainband.records.deploys import CheckLoad, LoadResult
 from rainband.records.logs import LogQuery
-from rainband.records.measures import collect_measures, join_distinct, unite
+from rainband.records.measures import collect_measures, join_distinct, sum_if_known, unite
 from rainband.records.placement import Assignment
 from rainband.records.questions import Question, WorkerAnswer
 from rainband.records.record import Record
@@ -228,6 +228,9 @@ class TaskCount(Record, frozen=True):
     retry_error: Annotated[str, measures.Text("The error of the oldest row that is waiting for a retry")] = ""
     sets_event_time: Annotated[bool, measures.Flag("Whether it emits times that cannot move the watermark")] = False
     holds_rows: Annotated[bool, measures.Flag("Whether a `next_tuple` has held its rows for 10 s or more")] = False
+    stored_dead_letters: Annotated[
+        int | None, measures.Custom("The dead letters that are stored, and can be replayed", merge_with=sum_if_known)
+    ] = None
 
 
 TASK_MEASURES = collect_measures(TaskCount)

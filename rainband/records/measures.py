@@ -104,6 +104,12 @@ def join_distinct(texts: Sequence[str]) -> str:
     return " ".join(dict.fromkeys(filter(None, texts)))
 
 
+def sum_if_known(values: Sequence[int | None]) -> int | None:
+    """Return the sum, or None if a task has not reported its value."""
+    known = [value for value in values if value is not None]
+    return sum(known) if known and len(known) == len(values) else None
+
+
 def unite(groups: Sequence[Sequence[str]]) -> tuple[str, ...]:
     """Return the names that are in any group, sorted."""
     return tuple(sorted({name for group in groups for name in group}))

@@ -256,6 +256,7 @@ class ComponentStatistics(Record, frozen=True):
     needs_event_time: bool = False
     """Whether it has late rows below a bolt that `sets_event_time`, so that its spout needs an `event_time`."""
     holds_rows: bool = False
+    stored_dead_letters: int | None = None
 
 
 check_exports(TASK_MEASURES, "task", TaskStatistics)

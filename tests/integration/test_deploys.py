@@ -127,7 +127,7 @@ def test_deploys_are_previewed_paused_verified_and_undone(project):
         running.wait_drained(60)
 
         said = project.start("submit --replace --dry-run", 3)
-        assert "add: continues: with the state add.sum" in said
+        assert "add: continues with the state add.sum" in said
         renamed = JOB.replace('"add"', '"plus"')
         found = json.loads(project.start("submit --replace --dry-run --json", 3, source=renamed, code=3))
         assert {one["component"]: one["result"] for one in found["components"]}["add"] == "refused"
@@ -195,4 +195,4 @@ def test_once_honors_the_plan_of_a_savepoint(project):
         cluster.topology("job").wait_drained(60)
         project.run("kill", "job", "--savepoint", "../saved")
         said = project.start("submit --from ../saved --drop-state add --once reset --dry-run", 3)
-        assert "add: continues: with the state add.sum" in said
+        assert "add: continues with the state add.sum" in said

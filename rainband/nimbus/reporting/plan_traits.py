@@ -9,6 +9,7 @@ from rainband.groupings.specs import ALL, GLOBAL, SPREADING_KINDS
 from rainband.metrics.terms import ComponentTerms, FindRefusal, SourceTerms, Terms
 from rainband.nimbus.deploys.rescaling import keeps_keys_together, most_tasks
 from rainband.topology.following import components_above, is_single_for_order
+from rainband.topology.inspection import REPLAYS
 from rainband.topology.plan import ComponentPlan, Plan
 from rainband.topology.spout_acks import spouts_awaiting_processing
 
@@ -40,7 +41,8 @@ def terms_of(plan: Plan, find_refusal: FindRefusal | None = None) -> Terms:
     }
     times_out = config["topology.enable.message.timeouts"] and not plan.has_state
     timeout_s, interval_s = config["topology.message.timeout.secs"], config["topology.checkpoint.interval.secs"]
-    return Terms(components, timeout_s, times_out, plan.has_state, interval_s, find_refusal)
+    replays = all(spout.guarantee == REPLAYS for spout in plan.components.values() if spout.kind == "spout")
+    return Terms(components, timeout_s, times_out, plan.has_state, interval_s, find_refusal, replays)
 
 
 def source_terms_of(plan: Plan, step: ComponentPlan) -> SourceTerms | None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from rainband.error_kinds import SERVICE
+from rainband.metrics.retry_advice import CHECK_ERROR, CHECK_SERVICE
 from rainband.records.heartbeats import TaskCount
 from rainband.worker.failures.outage import OUTAGE_ROWS
 from rainband.worker.tasks.local_task import LocalBolt
@@ -17,8 +18,6 @@ LIST_ERRORS = (
     "after_failure runs at most once a second. To run it after each error, as a rollback requires, list all the errors "
     "that need it, including connection errors, in after_failure_on."
 )
-# A closed connection may raise anything, even a ValueError. But usually such an error has another cause.
-MAYBE_RECONNECT = f"First check the error for a bug or bad data. {RECONNECT}"
 
 
 def with_reconnect_advice(count: TaskCount, bolt: LocalBolt) -> TaskCount:
@@ -28,13 +27,15 @@ def with_reconnect_advice(count: TaskCount, bolt: LocalBolt) -> TaskCount:
         return replace(count, advice=f"{count.advice} {LIST_ERRORS}".strip())
     if recovery is not None or count.refused or bolt.context.metrics.outage or not runs_user_code(bolt):
         return count
+    if count.outage:  # a closed connection may raise anything, even a ValueError
+        return replace(count, advice=f"{count.advice} {RECONNECT}".strip())
     retries = bolt.runner.status().retries
     # With only a few keys, too few rows fail to count as an outage.
-    if count.outage_kind == SERVICE or (retries is not None and retries.queue.outage_kind == SERVICE):
-        return replace(count, advice=f"{RECONNECT} {count.advice}".strip())
+    if retries is not None and retries.queue.outage_kind == SERVICE:
+        return replace(count, advice=" ".join(filter(None, [CHECK_SERVICE, count.advice, RECONNECT])))
     # Without state, only the spouts know of an outage. Health shows the advice while many rows fail.
-    if count.outage or (not bolt.context.plan.has_state and count.errors >= OUTAGE_ROWS):
-        return replace(count, advice=f"{count.advice} {MAYBE_RECONNECT}".strip())
+    if not bolt.context.plan.has_state and count.errors >= OUTAGE_ROWS:
+        return replace(count, advice=" ".join(filter(None, [CHECK_ERROR, count.advice, RECONNECT])))
     return count
 
 

@@ -124,7 +124,7 @@ def test_a_single_bad_row_after_a_deploy_does_not_prove_it_wrong(cluster):
     deploy(cluster, job())
     running = deploy(cluster, job(bug=[81]))
     [finding] = [finding for finding in running.statistics().health.findings if finding.rollback_to]
-    assert "may be bad by chance. If the deploy is the cause" in finding.cure
+    assert "may also be bad input. If the deploy is the cause" in finding.cure
 
 
 def test_a_rollback_is_not_blamed_and_the_same_bug_is_new_again_after_it(cluster):

@@ -126,7 +126,7 @@ def test_a_bolt_that_fails_most_tuples_is_named_before_all_else() -> None:
     now = Statistics("shop", window_s=5.0, components=components, retrying=512)
     found = diagnose(now)
     assert (found.cause, found.component) == (Cause.FAILING, "store")
-    assert found.text == "`store` is failing 100 % of its tuples; 512 rows are waiting for a retry."
+    assert found.text == "`store` is failing 100% of its tuples; 512 rows are waiting for a retry."
 
 
 def test_a_sink_whose_database_is_away_is_named_although_the_sources_flow() -> None:
@@ -166,7 +166,7 @@ def test_a_few_slow_calls_are_mentioned() -> None:
         "join": ComponentStatistics("join", kind="bolt", latency=calls),
     }
     found = diagnose(Statistics("shop", window_s=5.0, components=components, tasks=(task,)))
-    assert found.text == "`join` is the bottleneck: 80 % busy, 0.030 ms per call, but 38.0 ms for some."
+    assert found.text == "`join` is the bottleneck: 80% busy, 0.030 ms per call, but 38.0 ms for some."
 
 
 def test_a_bolt_with_state_is_not_told_to_leave_its_loop() -> None:
@@ -237,7 +237,7 @@ def test_a_bolt_that_waits_for_its_memory_budget_is_named() -> None:
         "count": ComponentStatistics("count", kind="bolt", blocked=0.6, state=StateSize(1, 1, 0, 0, 0)),
     }
     found = diagnose(Statistics("shop", window_s=5.0, components=components), has_budget=True)
-    assert found.text == "`count` waits 60 % of the time for its changed state to be written."
+    assert found.text == "`count` waits 60% of the time for its changed state to be written."
 
 
 def test_bolts_beside_the_loop_are_full_when_all_their_calls_go_on() -> None:
@@ -250,7 +250,7 @@ def test_bolts_beside_the_loop_are_full_when_all_their_calls_go_on() -> None:
     tasks = (TaskStatistics(1, "rows", "h", 1, blocked=0.9), fetch)
     edges = (EdgeStatistics("rows", "default", "fetch"), EdgeStatistics("fetch", "default", "store"))
     found = diagnose(Statistics("shop", window_s=5.0, components=components, tasks=tasks, edges=edges))
-    assert found.text == "`fetch` is the bottleneck: 100 % busy, 250 ms per call; `rows` is waiting for it."
+    assert found.text == "`fetch` is the bottleneck: 100% busy, 250 ms per call; `rows` is waiting for it."
     assert found.cure == "Raise its max_in_flight, which is 64, or give it more tasks."
 
 

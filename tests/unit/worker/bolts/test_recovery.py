@@ -410,7 +410,7 @@ def test_health_suspects_a_bug_before_a_broken_connection(cluster, has_state):
         source.put({"n": n, "key": n})
     cluster.advance(4)
     cures = " ".join([finding.cure for finding in running.statistics().health.findings])
-    assert "for a bug or bad data. If a connection has broken, reopen it in after_failure" in cures
+    assert cures.index("a bug or bad data.") < cures.index("If a connection has broken, reopen it in after_failure")
     running.kill(wait_s=0)
 
 

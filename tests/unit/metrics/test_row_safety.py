@@ -1,0 +1,96 @@
+"""Advice says what happened, whether rows are safe, and then the next step."""
+
+import pytest
+
+from rainband import Bolt, LocalCluster, Sink, TopologyBuilder
+from rainband.metrics.row_safety import with_row_safety
+from rainband.metrics.terms import Terms
+from rainband.records.health import Finding, Verdict, see
+from rainband.records.statistics import Statistics
+from rainband.sources import IterableSpout
+
+
+class Discard(Sink):
+    def write(self, tups, batch):
+        pass
+
+
+class Refused(Sink):
+    def write(self, tups, batch):
+        raise ConnectionError("refused")
+
+
+class Call(Bolt):
+    outputs = ("n",)
+
+    def execute(self, tup):
+        raise ConnectionError("refused")
+
+
+class Parse(Bolt):
+    outputs = ("n",)
+    gives_up_on = (ValueError,)
+    is_fixed = False
+
+    def execute(self, tup):
+        if tup["n"] % 10 == 0 and not Parse.is_fixed:
+            raise ValueError("no price")
+        self.emit([tup["n"]])
+
+
+def submit(cluster, bolt, sink):
+    builder = TopologyBuilder("job")
+    builder.set_spout("rows", IterableSpout(range(1, 31), outputs=["n"]))
+    builder.set_bolt("work", bolt).shuffle_grouping("rows")
+    builder.set_bolt("write", sink).shuffle_grouping("work")
+    return cluster.submit(builder.create_topology())
+
+
+def wait_for_cure(running, kind):
+    running.wait_until(lambda now: any(finding.kind == kind for finding in now.health.findings), 60)
+    return next(finding.cure for finding in running.statistics().health.findings if finding.kind == kind)
+
+
+@pytest.mark.parametrize(
+    ("bolt", "sink", "safety"),
+    [
+        (Call(), Discard(), "Rows are safe: they wait, and none is dead-lettered for an hour."),
+        (Parse(), Refused(), "Rows are safe: they wait until a write succeeds."),
+    ],
+)
+def test_in_an_outage_reconnecting_is_the_last_option(bolt, sink, safety):
+    with LocalCluster(virtual_clock=True) as cluster:
+        running = submit(cluster, bolt, sink)
+        cure = wait_for_cure(running, "stuck")
+        running.kill(wait_s=0)
+    assert cure.startswith(f"{safety} Check the service that it calls.")
+    assert "in after_failure_on. See: rainband errors job" in cure
+
+
+def test_replayed_dead_letters_no_longer_count_as_stored(monkeypatch):
+    with LocalCluster(virtual_clock=True) as cluster:
+        running = submit(cluster, Parse(), Discard())
+        running.wait_drained(60)
+        cure = wait_for_cure(running, "dead_letters")
+        assert "3 dead letters are stored. Fix the cause, and then replay" in cure
+        monkeypatch.setattr(Parse, "is_fixed", True)
+        running.replay_dead_letters()
+        running.wait_until(lambda now: now.components["work"].stored_dead_letters == 0, 60)
+        assert running.statistics().dead_letters == 3
+
+
+@pytest.mark.parametrize(
+    ("kind", "terms", "safety"),
+    [
+        ("trees_fail", Terms(), "A failed row is lost, unless"),
+        ("trees_fail", Terms(replays_failed_rows=True), "Failed rows are retried"),
+        ("crash_loop", Terms(has_state=True), "Rows that a checkpoint has saved are safe."),
+        ("growing_lag", Terms(), "This only delays results."),
+        ("lost_rows", Terms(has_state=True), "Act."),
+    ],
+)
+def test_rows_are_called_safe_only_if_they_are(kind, terms, safety):
+    finding = Finding.of(Verdict.FAILING, kind, "It happened.", see("errors", "job", advice="Act."))
+    cure = with_row_safety(finding, Statistics("job"), terms).cure
+    assert cure.startswith(safety)
+    assert cure.endswith("Act. See: rainband errors job")
