@@ -46,8 +46,10 @@ def monitor_command(
         if as_json:
             for point in points:
                 print_json(point)
+        elif points:
+            print_text(monitor_text.past(points, monitor_text.name_counts(running.statistics())))
         else:
-            print_text(monitor_text.past(points) if points else f"no history for {name} in that period")
+            print_text(f"no history for {name} in that period")
         return
     clock = SystemClock()
     end = clock.now() + timeout_s if timeout_s is not None else float("inf")

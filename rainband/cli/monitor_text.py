@@ -40,7 +40,7 @@ def headline(now: Statistics, width: int) -> str:
 def explanations(now: Statistics) -> list[str]:
     """What is wrong, the worst first, then what limits the speed, and the late rows of earlier minutes."""
     texts = [_with_cure(finding, now) for finding in now.health.findings]
-    is_said = not now.diagnosis.cure and any(found.text == now.diagnosis.text for found in now.health.findings)
+    is_said = any(found.text == now.diagnosis.text for found in now.health.findings)
     texts += ["" if is_said else _with_cure(now.diagnosis, now), now.standstill, *held_rows(now)]
     if all(finding.kind != "late_rows" for finding in now.health.findings):
         texts += late_rows(now)
@@ -57,14 +57,22 @@ def _with_cure(found: Finding | Diagnosis, now: Statistics) -> str:
     return f"{found.text} {text_of(see(hint.command, topology, *shown, advice=hint.advice))}"
 
 
+def name_counts(now: Statistics) -> tuple[str, str]:
+    """Return the labels of acked and of pending rows. A checkpoint acks a row while its tuples may still be queued."""
+    if now.acked_when == "saved":
+        return "checkpointed", "unsaved"
+    return "acked", "pending"
+
+
 def summary(now: Statistics, width: int) -> tuple[str, str]:
     """The header and the line of the numbers that matter most. Lag, retries and late rows only if there are any."""
+    acked, pending = name_counts(now)
     cells = {
         "emitted/s": number(now.emitted_per_s),
-        "acked/s": number(now.acked_per_s),
+        f"{acked}/s": number(now.acked_per_s),
         "p50": latency(now.latency.p50_s),
         "p99": latency(now.latency.p99_s),
-        "pending": number(now.pending),
+        pending: number(now.pending),
         "retrying": number(now.retrying),
         "lag": number(now.lag or 0),
         "failed": number(now.failed),
@@ -85,9 +93,10 @@ def summary(now: Statistics, width: int) -> tuple[str, str]:
     return header, gap.join([text.rjust(widths[name]) for name, text in cells.items()])
 
 
-def past(points: Sequence[HistoryPoint]) -> str:
-    """A line for each point of the history, with the local time at its end."""
-    names = ("until", "emitted/s", "acked/s", "p50", "p99", "pending", "failed", "dead", "late", "lost", "errors")
+def past(points: Sequence[HistoryPoint], labels: tuple[str, str] = ("acked", "pending")) -> str:
+    """A line for each point of the history, with the local time at its end. `labels` are from `name_counts`."""
+    acked, pending = labels
+    names = ("until", "emitted/s", f"{acked}/s", "p50", "p99", pending, "failed", "dead", "late", "lost", "errors")
     rows = []
     for point in points:
         seconds = point.seconds or 1.0
@@ -193,7 +202,8 @@ def workers(now: Statistics, width: int) -> str:
             str(worker.restarts),
             format_duration(worker.uptime_s),
         ))
-    return columns(("worker", "pid", "state", "busy", "cpu", "memory", "pending", "restarts", "up"), rows, width)
+    _, pending = name_counts(now)
+    return columns(("worker", "pid", "state", "busy", "cpu", "memory", pending, "restarts", "up"), rows, width)
 
 
 def flow(part: ComponentStatistics | TaskStatistics, is_spout: bool) -> tuple[str, ...]:
@@ -272,5 +282,5 @@ def latency(seconds: float) -> str:
 
 
 def share(part: float) -> str:
-    """0.937 as 94 %."""
-    return f"{100 * part:.0f} %"
+    """0.937 as 94%."""
+    return f"{100 * part:.0f}%"

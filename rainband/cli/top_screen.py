@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from rich.text import Text
 
-from rainband.cli.monitor_text import in_order, latency, number, share
+from rainband.cli.monitor_text import in_order, latency, name_counts, number, share
 from rainband.cli.output import escape_controls, format_duration, one_line
 
 if TYPE_CHECKING:
@@ -45,10 +45,11 @@ class TopScreen:
     def _charts(self, now: Statistics, width: int) -> list[Text]:
         """The charts of rates and latencies."""
         wide = max(min(width - 60, 60), 8)
-        waiting = f"{number(now.pending)} pending" + (f", {number(now.lag)} lag" if now.lag is not None else "")
+        acked, pending = name_counts(now)
+        waiting = f"{number(now.pending)} {pending}" + (f", {number(now.lag)} lag" if now.lag is not None else "")
         rates, latencies = f"{number(now.acked_per_s)}/s", f"{latency(now.latency.p99_s)}"
         charts = [
-            ("rows acked   ", rates, self.rates, waiting),
+            ("rows acked   " if acked == "acked" else f"{acked} ", rates, self.rates, waiting),
             ("latency, p99 ", latencies, self.latencies, f"p50 {latency(now.latency.p50_s)}"),
         ]
         return [
@@ -74,8 +75,11 @@ def headline(now: Statistics, width: int) -> list[Text]:
 
 def ledger(now: Statistics) -> Text:
     """Where all rows are. The first number is the sum of the next four."""
+    acked, pending = name_counts(now)
+    if pending == "pending":
+        pending = "in flight"
     return Text.assemble(
-        f"{now.emitted:,} emitted = {now.acked:,} acked + {now.pending:,} in flight + ",
+        f"{now.emitted:,} emitted = {now.acked:,} {acked} + {now.pending:,} {pending} + ",
         (f"{now.failed:,} failed", BAD if now.failed else ""),
         " + ",
         (f"{now.lost:,} lost", BAD if now.lost else ""),

@@ -1,20 +1,27 @@
 // The errors of user code, one per cause.
 
 import { h } from "./dom.js";
-import { dayAndClock, duration, number } from "./format.js";
+import { count, dayAndClock, duration, number } from "./format.js";
 import { labelOf } from "./words.js";
 
 const RECENT_S = 300;
+const OUTAGES = ["service", "failing_every_row"];
+
+const isWarning = (error) => !error.count && !OUTAGES.includes(error.code);
 
 /** Whether an error says something about the present. */
 export const isRecent = (error, seconds = RECENT_S) => Date.now() / 1000 - error.at < seconds;
 
 export function errorList(errors, labels) {
   if (!errors.length) return null;
-  // Current errors come first: notices, which explain the others and have no count, and then the most frequent.
+  // Current errors come first: an outage, which explains the others and has no count, and then the most frequent.
   const sorted = errors.toSorted((a, b) => isRecent(b) - isRecent(a) || !b.count - !a.count || b.count - a.count);
-  const list = sorted.map((error) => one(error, labels));
-  return h("section", { key: "errors", class: "errors" }, h("h3", null, "Errors"), list);
+  const failures = sorted.filter((error) => !isWarning(error));
+  const warnings = sorted.filter(isWarning);
+  return h("section", { key: "errors", class: "errors" },
+    failures.length > 0 && [h("h3", { key: "title" }, "Errors"), failures.map((error) => one(error, labels))],
+    warnings.length > 0 && h("details", { key: "warnings", class: "warnings" },
+      h("summary", null, count(warnings.length, "warning")), warnings.map((warning) => one(warning, labels))));
 }
 
 function one(error, labels) {

@@ -29,7 +29,7 @@ export function totals(rowsIn, rowsOut) {
   return [[rowsIn, "in"], [rowsOut, "out"]].filter(([rows]) => rows !== null).map(([rows, side]) => `${number(rows)} ${side}`).join(", ");
 }
 
-export const share = (part) => Math.round(100 * part) + SPACE + "%";
+export const share = (part) => Math.round(100 * part) + "%";
 
 /** 29 µs, 4.3 ms, 168 ms, 2.5 s, or – for none. */
 export function latency(seconds) {

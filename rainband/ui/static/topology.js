@@ -179,11 +179,17 @@ const busiest = (now, name) => now.tasks.reduce((most, task) => (task.component 
  */
 function ledger(now) {
   const entry = (value, name, kind) => h("div", { class: kind }, h("dd", null, value.toLocaleString("en-US")), h("dt", null, name));
-  const kept = (value, name, late) => (value ? entry(value, h("a", { href: lettersOf(now.name, late) }, name), "bad") : entry(value, name));
+  const link = (name, late) => h("a", { href: lettersOf(now.name, late) }, name);
+  const kept = (value, name, late) => (value ? entry(value, link(name, late), "bad") : entry(value, name));
+  // Workers of an earlier release do not report what they store, which gives NaN.
+  const stored = Object.values(now.components).reduce((sum, component) => sum + (component.stored_dead_letters ?? NaN), 0);
+  const deadLetters = stored < now.dead_letters
+    ? [entry(now.dead_letters, link("dead letters", false)), kept(stored, "still stored", false)]
+    : kept(now.dead_letters, "dead letters", false);
   const sign = (text) => h("div", { class: "sign", "aria-hidden": "true" }, text);
   return h("dl", { class: "ledger" }, entry(now.emitted, "emitted"), sign("="), entry(now.acked, ackTerms(now).acked), sign("+"),
     entry(now.pending, ackTerms(now).pending), sign("+"), entry(now.failed, "failed"), sign("+"), entry(now.lost, "lost", now.lost ? "bad" : ""),
-    h("div", { class: "apart" }), entry(queuedIn(now), "queued at bolts"), entry(now.replayed, "replayed"), kept(now.dead_letters, "dead letters", false), kept(now.late, "late", true),
+    h("div", { class: "apart" }), entry(queuedIn(now), "queued at bolts"), entry(now.replayed, "replayed"), deadLetters, kept(now.late, "late", true),
     now.evicted > 0 && entry(now.evicted, "evicted", "bad"));
 }
 

@@ -7,7 +7,7 @@ import { share } from "./format.js";
 export const labelOf = (labels, name) => (Object.hasOwn(labels ?? {}, name) ? labels[name] : name);
 
 export function words(text, diagnosis, link, labels) {
-  return text.replace(/(\d) (%|ms|s|µs)(?![a-z])/g, "$1\u00a0$2").split("`").map((part, index) => {
+  return text.replace(/(\d) (ms|s|µs)(?![a-z])/g, "$1\u00a0$2").split("`").map((part, index) => {
     if (index % 2 === 0) return part;
     const blamed = part === diagnosis?.component && diagnosis.cause !== "slow_source";
     const kind = blamed ? "name blamed" : "name";

@@ -28,7 +28,7 @@ SLOW = Latency(900, 0.31, 2.4, 3.1, 3.3)
 QUICK = Latency(900, 0.000029, 0.0043, 0.05, 0.1)
 HOT = Diagnosis(
     Cause.HOT_KEY,
-    "`count` is the bottleneck: task 1 gets 61 % of its tuples, because of the key 'the'.",
+    "`count` is the bottleneck: task 1 gets 61% of its tuples, because of the key 'the'.",
     "More tasks will not help. Use partial_key_grouping, or a key that spreads the load.",
     "count",
     1,
@@ -67,7 +67,7 @@ def test_the_sentence_comes_first_and_again_when_it_has_changed() -> None:
     screen = Screen(0, 80, CLOCK)
     assert screen.next(NOW).splitlines() == [
         "word-count ACTIVE, 2 of 2 workers, up 4m05s: healthy",
-        "`count` is the bottleneck: task 1 gets 61 % of its tuples, because of the key",
+        "`count` is the bottleneck: task 1 gets 61% of its tuples, because of the key",
         "'the'. More tasks will not help. Use partial_key_grouping, or a key that spreads",
         "the load.",
         "",
@@ -84,23 +84,28 @@ def test_the_sentence_comes_first_and_again_when_it_has_changed() -> None:
     ]  # fmt: skip
 
 
+def test_rows_that_a_checkpoint_acks_have_the_labels_of_the_web_ui() -> None:
+    header = Screen(0, 120, CLOCK).next(msgspec.structs.replace(NOW, acked_when="saved")).splitlines()[-2]
+    assert header.split()[:5] == ["EMITTED/S", "CHECKPOINTED/S", "P50", "P99", "UNSAVED"]
+
+
 def test_more_v_show_components_and_workers_then_tasks() -> None:
     shown = Screen(2, 120, CLOCK).next(NOW).split("\n\n")
     assert Screen(1, 120, CLOCK).next(NOW).split("\n\n") == shown[:3] + shown[4:]
     assert shown[2].splitlines() == [
         "COMPONENT  TASKS   IN/S  OUT/S     P50     P99  QUEUED  BUSY  BLOCKED  ERRORS",
-        "lines          1      -  1,234  310 ms   2.4 s       -   0 %     97 %       0",
-        "count          2  1,200      0   29 µs  4.3 ms     512   0 %      0 %       0",
+        "lines          1      -  1,234  310 ms   2.4 s       -    0%      97%       0",
+        "count          2  1,200      0   29 µs  4.3 ms     512    0%       0%       0",
     ]
     assert shown[3].splitlines() == [
         "COMPONENT  TASK  WORKER         IN/S  OUT/S     P50    P99  QUEUED  BUSY  BLOCKED  ERRORS  HOT KEY",
-        "lines         3  10.0.0.1:6700     -  1,234  310 ms  2.4 s       -   0 %      0 %       0",
-        "count         1  10.0.0.1:6700   740      0       -      -       0  94 %      0 %       0  the 90 %",
-        "count         2  -                 0      0       -      -       0   0 %      0 %       0",
+        "lines         3  10.0.0.1:6700     -  1,234  310 ms  2.4 s       -    0%       0%       0",
+        "count         1  10.0.0.1:6700   740      0       -      -       0   94%       0%       0  the 90%",
+        "count         2  -                 0      0       -      -       0    0%       0%       0",
     ]
     assert shown[4].splitlines() == [
-        "WORKER         PID  STATE    BUSY   CPU  MEMORY  PENDING  RESTARTS     UP",
-        "10.0.0.1:6700   77  running  96 %  99 %   41 MB        0         0  4m00s",
+        "WORKER         PID  STATE    BUSY  CPU  MEMORY  PENDING  RESTARTS     UP",
+        "10.0.0.1:6700   77  running   96%  99%   41 MB        0         0  4m00s",
     ]
 
 

@@ -41,10 +41,10 @@ def test_components_follow_the_flow_and_show_their_busiest_task() -> None:
     assert "120 emitted = 100 acked + 17 in flight + 2 failed + 1 lost   0 replayed, 0 dead-lettered" in lines
     spout, split, count = lines[-3:]
     assert spout.startswith("lines  ")
-    assert "wwwwww......  50 %" in spout
+    assert "wwwwww......   50%" in spout
     assert split.startswith("  split\\x1b[2J")  # a name cannot command the terminal
     assert count.startswith("    count  ")
-    assert "============ 100 %" in count
+    assert "============  100%" in count
 
 
 def test_a_low_terminal_says_how_many_components_it_hides() -> None:
