@@ -8,8 +8,11 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import date, datetime
+from functools import partial
 from itertools import repeat
 from typing import Any
+
+from msgspec import UNSET
 
 from rainband import EventTime
 from rainband.error_kinds import with_reason
@@ -68,10 +71,11 @@ class CsvDecoder:
         self.layout = None if self.problem or self.spaced else replace(format, decimal=self.spelling.decimal)
 
     def _problem(self, found: list[list[int]]) -> str:
+        is_derived = any(field.is_derived for field in self.fields.read)
         for field, places in zip(self.fields.read, found, strict=True):
             if len(places) > 1:
                 return f"the header has the column {field.key!r} {len(places)} times. Rename all but one"
-            if not places and (field.default is None or not any(found)):
+            if not places and (field.is_required or not (any(found) or is_derived)):
                 fix = "Correct the name" if any(found) else NO_HEADER_FIX
                 return f"the header has no column {field.key!r}, only {self.names!r:.300}. {fix}"
         return ""
@@ -153,17 +157,21 @@ class CsvDecoder:
         converted: list[Sequence[Any]] = []
         for each, place in zip(self.converters, self.places, strict=True):
             if place is None:
-                assert each.field.default is not None
-                converted.append([each.field.default() for _ in texts])
+                converted.append([each.field.default() if each.field.default else UNSET for _ in texts])
                 continue
             values = attempt(each.column, columns[place])
             if isinstance(values, Exception):
-                values = [attempt(each.cell, cell) for cell in columns[place]]
+                values = [attempt(partial(each.for_model, each.cell), cell) for cell in columns[place]]
                 errors = {at: value for at, value in enumerate(values) if isinstance(value, Exception)} | errors
             if each.kind in (str, bytes) and self.quotes_empty_text and "" in columns[place]:
                 self._keep_empty_texts(each, place, values, texts)
             converted.append(values)
-        rows: list[Decoded] = list(zip(*converted, strict=True))
+        rows: list[Any] = list(zip(*converted, strict=True))
+        if self.fields.reads_records:
+            keys = [None if place is None else self.names[place] for place in self.places]
+            for index, cells in enumerate(zip(*columns, strict=True)):
+                record = {name: cell for name, cell in zip(self.names, cells, strict=True) if cell}
+                rows[index] = self.fields.with_record(rows[index], keys, record)
         for index, error in errors.items():
             rows[index] = error
         return self.fields.validated(rows)

@@ -101,7 +101,7 @@ class RedisSource(MessageSource):
         converters = context.decoder.converters
         self.binary = {each.field.key.encode() for each in converters if each.kind is bytes}
         # Redis has no None, so writers leave such a field out.
-        self.absent = {each.field.key: None for each in converters if each.optional and not each.field.default}
+        self.absent = {each.field.key for each in converters if each.optional and not each.field.default}
 
     def partitions(self) -> list[str]:
         return self.streams
@@ -115,14 +115,22 @@ class RedisSource(MessageSource):
             return self._messages(records)
         with suppress(ValueError):  # unless all have the same names, and text
             return decoder.columns(self._columns(records))
-        return decoder.mappings([self.absent | self._fields(record) for record in records])
+        return decoder.mappings([self._completed(self._fields(record), None) for record in records])
 
     def _columns(self, records: Sequence[list[bytes]]) -> dict[str, Sequence[Any]]:
-        columns: dict[str, Sequence[Any]] = dict.fromkeys(self.absent, (None,) * len(records))
+        columns: dict[str, Sequence[Any]] = {}
         for names, values in pairs(list(zip(*records, strict=True))):
             (name,) = set(names)
             columns[name.decode()] = values if name in self.binary else list(map(bytes.decode, values))
-        return columns
+        return self._completed(columns, (None,) * len(records))
+
+    def _completed(self, values: dict[Any, Any], nothing: Any) -> dict[Any, Any]:
+        """Add the `absent` fields that `values` has in no spelling."""
+        if self.absent <= values.keys():
+            return values
+        fields = self.context.decoder.fields
+        pairs = zip(fields.read, fields.places_in(list(map(str, values))), strict=True)
+        return {field.key: nothing for field, places in pairs if field.key in self.absent and not places} | values
 
     def _fields(self, record: list[bytes]) -> dict[Any, Any]:
         fields = pairs(record)

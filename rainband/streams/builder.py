@@ -26,6 +26,7 @@ from rainband.durations import Seconds, in_seconds
 from rainband.formats import Fields
 from rainband.sinks import PrintSink
 from rainband.sources import IterableSpout, PushSource, SourceSpout
+from rainband.sources.spout import is_built_in, validates_records
 from rainband.streams.assembly import Assembly, inlet_of
 from rainband.streams.attributes import warnings_of_attributes
 from rainband.streams.converting import ModelConverter
@@ -224,13 +225,15 @@ class StreamBuilder(TopologyBuilder):
         own_model = spout.source_model() if isinstance(spout, SourceSpout) else None
         converter = None if of is own_model else self._converter(name, of)
         converts_itself = converter is not None and isinstance(spout, SourceSpout) and own_model is None
-        self.set_spout(name, spout.converting_to(of) if converts_itself else spout, **placement)
+        if converts_itself:
+            spout = spout.converting_to(of)
+        self.set_spout(name, spout, **placement)
         stream = self.stream(name, of=of or own_model)
         read: Any = stream.steps[0]
         read.has_unchecked_model = converter is not None
-        # A user's subclass or source may decode its records by itself.
-        is_built_in = type(spout) is not SourceSpout and type(spout).__module__.startswith("rainband.")
-        if converter is not None and converter.fields and not (converts_itself and is_built_in):
+        if converts_itself and Fields(of=of).reads_records:
+            read.is_validated = validates_records(spout)
+        if converter is not None and converter.fields and not (converts_itself and is_built_in(spout)):
             read.converter = converter
         self._note_converted(converter or self._converter(name, own_model), is_by_stream=converter is not None)
         return stream

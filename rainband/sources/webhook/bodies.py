@@ -110,7 +110,7 @@ def _csv_rows(body: bytes, format: Csv, fields: Fields) -> list[Any]:
         with suppress(IndexError, ValueError, csv.Error):
             header = records[count - 1].decode()
             found = fields.places_in(names_in(header, mark))
-            lacking = [field for field, places in zip(fields.read, found, strict=True) if not (places or field.default)]
+            lacking = [field for field, at in zip(fields.read, found, strict=True) if field.is_required and not at]
             if sum(map(bool, found)) > 1 or (any(found) and not lacking and count == 1):
                 return [[mark, header, record] for record in records[count:]]
     return list(CsvSplitter(format.delimiter or ",").split(body, len(body), True).records)

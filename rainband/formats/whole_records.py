@@ -1,0 +1,88 @@
+"""Validates whole records, for pydantic models that look beyond one key per field."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection
+from contextlib import suppress
+from functools import lru_cache
+from typing import Any
+
+
+class RecordRow(tuple[Any, ...]):
+    """A row with the `record` that its model validates."""
+
+    record: dict[Any, Any]
+
+
+def has_before_validator(model: Any) -> bool:
+    """Whether a pydantic model has code that gets a record before its fields do."""
+    decorators = model.__pydantic_decorators__
+    validators = [*decorators.model_validators.values(), *decorators.root_validators.values()]
+    return any(validator.info.mode != "after" for validator in validators)
+
+
+def alias_paths(declared: Any) -> list[list[Any]]:
+    """The paths of a pydantic field's `AliasChoices` or `AliasPath`. A plain name among them is a path of one key."""
+    alias = declared.validation_alias
+    if alias is None or isinstance(alias, str):
+        return []
+    return [getattr(choice, "path", [choice]) for choice in getattr(alias, "choices", [alias])]
+
+
+def parse_nested(value: Any) -> Any:
+    """Parse the JSON in which a CSV cell or a text column holds nested values."""
+    if isinstance(value, str) and value.lstrip().startswith(("{", "[")):
+        with suppress(ValueError):
+            return json.loads(value)
+    return value
+
+
+def validate_record(model: Any, record: dict[Any, Any], declared_keys: Collection[str]) -> Any:
+    """Make an instance from `record`. A key rejects it only if the model asks for that key by name."""
+    model_class = _ignoring_extra_keys(model)
+    try:
+        instance = model_class.model_validate(dict(record))  # a copy, because validators often change it
+    except ConnectionError:
+        raise
+    except Exception:
+        declared = {key: value for key, value in record.items() if key in declared_keys}
+        others = {key: value for key, value in record.items() if key not in declared and value is not None}
+        if others and accepts(model_class, declared):
+            # If a key fails under another name too, the model only trips over it, as in a loop over all values.
+            others = {
+                key: value
+                for key, value in others.items()
+                if any(accepts(model_class, declared | {name: value}) for name in (key, f"{key}_renamed"))
+            }
+        if len(declared) + len(others) == len(record):
+            raise
+        instance = model_class.model_validate(declared | others)
+    if model_class is not model:
+        object.__setattr__(instance, "__class__", model)
+    return instance
+
+
+def accepts(kind: Any, value: Any) -> bool:
+    """Whether pydantic validates `value` as this type."""
+    try:
+        _adapter_of(kind).validate_python(dict(value) if type(value) is dict else value)
+    except ConnectionError:
+        raise
+    except Exception:
+        return False
+    return True
+
+
+@lru_cache(256)
+def _adapter_of(kind: Any) -> Any:
+    from pydantic import TypeAdapter
+
+    return TypeAdapter(kind)
+
+
+@lru_cache(256)
+def _ignoring_extra_keys(model: Any) -> Any:
+    if model.model_config.get("extra") != "forbid":
+        return model
+    return type(model.__name__, (model,), {"__module__": model.__module__, "model_config": {"extra": "ignore"}})

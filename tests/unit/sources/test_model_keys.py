@@ -1,0 +1,177 @@
+"""A model finds its values under any key that means them, in every format."""
+
+import csv
+import json
+from dataclasses import dataclass
+from datetime import date
+
+import pytest
+from pydantic import AliasChoices, AliasPath, BaseModel, ConfigDict, Field, PrivateAttr, model_validator
+
+from rainband import Spout
+from rainband.formats import Csv, Decoder, Fields, Json
+from rainband.formats.csv_rows import CsvDecoder
+from rainband.sources import FileSpout, IterableSpout
+from rainband.streams import StreamBuilder, run_stream
+
+
+@dataclass
+class Sale:
+    id: int
+    discount_cents: int = 0
+
+
+def decode(model, *records):
+    return Decoder(Fields(of=model), Json()).decode([json.dumps(record).encode() for record in records])
+
+
+@pytest.mark.parametrize(
+    "key", ["discount_cents", "discountCents", "Discount Cents", "DISCOUNT–CENTS", "ｄiscountcents"]
+)
+@pytest.mark.parametrize("others", [0, 1, 100])
+def test_an_optional_field_finds_its_spelling_among_any_other_keys(key, others):
+    decoder = Decoder(Fields(of=Sale), Json())
+    unread = {f'k"{number}' if number == 50 else f"k{number}": [number] for number in range(others)}
+    records = [{"id": 1, **unread}, {"id": "2", key: 30}, {"id": 3, **unread, key: 30}, {"id": 4, "discount": 9}]
+    texts = [json.dumps(record).encode() for record in records]
+    for _ in range(2):  # it learns which keys to skip
+        first, broken, *rows = decoder.decode([texts[0], b"{", *texts[1:]])
+        assert [first, *rows] == [(1, 0), (2, 30), (3, 30), (4, 0)]
+        assert "not JSON" in str(broken)
+
+
+def test_two_spellings_must_agree():
+    records = [{"id": 1, "discountCents": 30, "DiscountCents": cents} for cents in (30, 40)]
+    same, different, exact = decode(Sale, *records, {"id": 1, "discountCents": 30, "discount_cents": 5})
+    assert (same, exact) == ((1, 30), (1, 5))
+    assert "different values in ['discountCents', 'DiscountCents']" in str(different)
+
+
+class Order(BaseModel):
+    model_config = ConfigDict(extra="forbid")
+    id: int
+    cents: int
+    buyer: str = Field(validation_alias=AliasChoices("buyer", "customer"))
+    city: str | None = Field(None, validation_alias=AliasPath("address", "city"))
+    _label: str = PrivateAttr("")
+
+    @model_validator(mode="before")
+    @classmethod
+    def upgrade(cls, record):
+        record = dict(record)
+        if "euros" in record:
+            record["cents"] = round(float(record["euros"]) * 100)
+        record["id"] += 100  # which must happen once
+        return record
+
+    @model_validator(mode="after")
+    def label(self):
+        self._label = self.buyer.title()
+        return self
+
+
+RECORDS = [
+    {"id": 1, "cents": 70, "buyer": "ann", "note": "x"},
+    {"id": 2, "euros": 1.5, "customer": "ben", "address": {"city": "Oslo"}},
+]
+KEYS = list(RECORDS[0] | RECORDS[1])
+ORDERS = [(101, 70, "ann", None, "Ann"), (102, 150, "ben", "Oslo", "Ben")]
+
+
+def write_file(path, records):
+    keys = list(dict.fromkeys([key for record in records for key in record]))
+    if path.suffix == ".jsonl":
+        path.write_text("".join([json.dumps(record) + "\n" for record in records]))
+    elif path.suffix == ".csv":
+        with path.open("w", newline="") as file:
+            writer = csv.DictWriter(file, keys)
+            writer.writeheader()
+            for record in records:
+                writer.writerow({key: json.dumps(cell) if type(cell) is dict else cell for key, cell in record.items()})
+    else:
+        parquet = pytest.importorskip("pyarrow.parquet")
+        import pyarrow
+
+        parquet.write_table(pyarrow.table({key: [record.get(key) for record in records] for key in keys}), path)
+    return path
+
+
+def orders_of(stream):
+    assert stream.of is Order
+    return list(run_stream(stream.map(lambda o: (o.id, o.cents, o.buyer, o.city, o._label))))
+
+
+@pytest.mark.parametrize("suffix", ["jsonl", "csv", pytest.param("parquet", marks=pytest.mark.slow)])
+@pytest.mark.parametrize("is_on_spout", [True, False])
+def test_a_model_sees_the_whole_record_of_a_file(tmp_path, suffix, is_on_spout):
+    if suffix == "parquet":  # where a null would be the value of `buyer`
+        for number, record in enumerate(RECORDS):
+            write_file(tmp_path / f"{number}.parquet", [record | {"euros": record.get("euros")}])
+    else:
+        write_file(tmp_path / f"orders.{suffix}", RECORDS)
+    builder = StreamBuilder("orders")
+    stream = builder.source(FileSpout(tmp_path, of=Order if is_on_spout else None), of=Order)
+    assert orders_of(stream) == ORDERS
+
+
+class Rows(Spout):
+    outputs = tuple(KEYS)
+
+    def next_tuple(self):
+        self.emit([RECORDS[1].get(key) or {"cents": 0, "buyer": "ben"}.get(key) for key in KEYS])
+        self.finish()
+
+
+@pytest.mark.parametrize("source", [RECORDS, IterableSpout(RECORDS), Rows()], ids=["list", "built-in", "own"])
+def test_a_model_sees_the_whole_record_of_other_sources(source):
+    expected = ORDERS[1:] if isinstance(source, Rows) else ORDERS
+    assert orders_of(StreamBuilder("orders").source(source, of=Order)) == expected
+
+
+def test_columns_and_lookups_give_whole_records():
+    decoder = Decoder(Fields(of=Order))
+    assert decoder.columns({key: [value] for key, value in RECORDS[1].items()}) == [ORDERS[1][:4]]
+    (order,) = decoder.models(RECORDS[1:])
+    assert (type(order), order.cents) == (Order, 150)
+
+
+def test_a_guessed_field_does_not_hide_a_spelling(tmp_path):
+    path = write_file(tmp_path / "sales.jsonl", [{"id": 1, "discount_cents": 5}, {"id": 2, "discountCents": 30}])
+    assert list(run_stream(StreamBuilder("sales").source(FileSpout(path), of=Sale))) == [Sale(1, 5), Sale(2, 30)]
+
+
+@pytest.mark.parametrize("bad", [{"euros": "much"}, {"address": {"city": 5}}])
+def test_a_bad_value_that_the_model_asks_for_rejects_the_row(bad):
+    (row,) = decode(Order, RECORDS[0] | bad)
+    assert isinstance(row, ValueError)
+
+
+class Trimmed(BaseModel):
+    name: str = ""
+
+    @model_validator(mode="before")
+    @classmethod
+    def trim(cls, record):
+        record = {key: value.strip() for key, value in record.items()}
+        return {"name": record["old_name"]} if "old_name" in record else record
+
+
+def test_a_key_that_a_validator_only_trips_over_rejects_nothing():
+    assert decode(Trimmed, {"name": " a ", "count": 1}, {"old_name": " b ", "count": 1}) == [("a",), ("b",)]
+
+
+class Priced(BaseModel):
+    price: float
+    day: date | None = Field(None, validation_alias=AliasChoices("day", "date"))
+
+    @model_validator(mode="before")
+    @classmethod
+    def without_currency(cls, record):
+        return record | {"price": str(record["price"]).removesuffix(" euros")}
+
+
+def test_values_are_converted_or_left_to_the_validator_but_never_guessed():
+    decoder = CsvDecoder(Csv(delimiter=";", day_first=True), "price;Date", Fields(of=Priced), None)
+    *rows, ambiguous = decoder.decode([b"1,5;02.03.2026", b"2 euros;", b"1.234;"])
+    assert rows == [(1.5, date(2026, 3, 2)), (2.0, None)]
+    assert "1.234" in str(ambiguous)
