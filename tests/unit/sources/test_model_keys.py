@@ -118,7 +118,8 @@ class Rows(Spout):
     outputs = tuple(KEYS)
 
     def next_tuple(self):
-        self.emit([RECORDS[1].get(key) or {"cents": 0, "buyer": "ben"}.get(key) for key in KEYS])
+        record = RECORDS[1] | {"cents": 0, "buyer": "ben"}
+        self.emit([record.get(key) for key in KEYS], message_id=None)
         self.finish()
 
 
