@@ -206,7 +206,13 @@ class AskWithSettings(Ask):
         self.call_timeout_s = timedelta(seconds=settings.call_timeout_s)
 
 
-@pytest.mark.parametrize("bolt", [AskWithField(1), AskWithSettings(SimpleNamespace(call_timeout_s=1))])
+class AskIfGiven(Ask):
+    def __init__(self, call_timeout_s=None):
+        if call_timeout_s is not None:
+            self.call_timeout_s = call_timeout_s
+
+
+@pytest.mark.parametrize("bolt", [AskWithField(1), AskWithSettings(SimpleNamespace(call_timeout_s=1)), AskIfGiven(1)])
 def test_a_class_that_only_sets_it_has_the_timeout(cluster, bolt):
     cluster.submit(job(lambda rows: rows.to("ask", bolt))).wait_drained(20)
     assert SERVER.cancelled == [1]
