@@ -22,6 +22,10 @@ LARGEST_VALUE = {"topology.max.value.bytes": 1023 << 20}  # a bucket is released
 
 NO_TIME = "its time is NULL, so it belongs to no window. Drop such rows with WHERE, or fill the time in with coalesce"
 
+NOW = re.compile(
+    r"(cast\(|\()*(now\(\)|(get_)?current_timestamp(\(\))?|transaction_timestamp\(\))(\)| as timestamp(tz)?\))*", re.I
+)
+
 INPUT = "__input"  # the table that a branch reads
 VIEW = "view"  # in the `meta` of the subquery that stands for a view, this has its name
 
@@ -103,6 +107,11 @@ class Table:
     @property
     def shown(self) -> Columns:
         return {name: kind for name, kind in self.columns.items() if name not in self.hidden}
+
+    @property
+    def has_arrival_time(self) -> bool:
+        """Whether its watermark follows a column that is computed `AS now()`."""
+        return any(NOW.fullmatch(self.computed.get(name, "")) for name in self.times)
 
     @property
     def is_looked_up(self) -> bool:

@@ -75,6 +75,9 @@ class Feed(Protocol):
     def wall(self) -> float:
         """Return the wall-clock time in seconds since 1970. In tests, this is virtual time."""
 
+    def arrival_clock(self) -> Callable[[], float] | None:
+        """Return a wall clock that never goes back, for dating rows as they are read. In virtual time, return None."""
+
     def results_written(self) -> Literal["at once", "paced", "each interval"]:
         """Return the earliest that results can be written: on arrival, at a fast checkpoint, or at the interval."""
 

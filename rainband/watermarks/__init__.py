@@ -9,6 +9,9 @@ everything *above* it, which means upstream. While spouts are idle, only a *prov
 has something to fire before that time asks all workers to advance its watermark, and those above it, that far. So no
 watermark ever goes back, which would race with a timer that fires in another worker.
 
+Spouts without event times are never idle in that sense: they answer such a request with the time of their wall clock
+(worker/wall_clock.py).
+
 The output watermark of a task is the lower of its input watermark and its *holds*. Each call that begins under a hold
 gets a tree of its own at that time, so a release takes effect only after the call's emits. Event time does not pass
 through a side input, which has its own watermark. Tuples that wait for one give up their trees, because they would use

@@ -30,6 +30,7 @@ SavedWatermark = tuple[float, dict[str, float], float]
 AHEAD_MAX_S: Final = 300.0
 LOOK_S: Final = 0.1  # how long it may take to notice that a partition is silent
 WAKING_S: Final = 0.5  # after an outage, the first source that has rows again gives the others this much time
+TICK_S: Final = 5.0  # how often a watermark follows the wall clock while nothing is due. Each tick wakes all workers
 LEAD_ROWS_MAX: Final = 50_000
 MARK_ROWS: Final = 1000
 
@@ -170,6 +171,14 @@ class SpoutProgress:
             self.watermark = time
         if self.lead is not None:
             self.lead.add(self.watermark, rows)
+
+    def skip_to(self, time: float) -> None:
+        """Advance to `time` without a row. Only the unread partitions may still have earlier ones."""
+        unread = self.unread_now()
+        for name, (watermark, at) in self.partitions.items():
+            if name not in unread:
+                self.partitions[name] = (max(watermark, time), at)
+        self.watermark = max(self.watermark, min([time, *[watermark for watermark, _ in self.partitions.values()]]))
 
     def newest(self, partition: str) -> float:
         """How far the watermark may have come before the partition's next row, however fast the others are read."""

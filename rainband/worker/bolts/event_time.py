@@ -62,8 +62,10 @@ class EventTime:
         self.input_watermark = BEGINNING
         self.given_watermark = BEGINNING  # the watermark, or a later one that it cannot follow yet
         self.before_end = BEGINNING  # the last watermark that was not END
+        self.after_end = BEGINNING  # how far the wall clock has come since, so that real timers hold no window open
         self.processed_watermark = BEGINNING
         self.last_input = BEGINNING
+        self.has_own_clock = False
         self.in_order = in_order
         self.waits_for_calls = False  # if they block. Async calls are always open in a busy task
         self.ordered: list[tuple[float, int, Tuple]] = []
@@ -90,6 +92,11 @@ class EventTime:
         self.given_watermark = watermark
         self.last_input = last_input
         self.catch_up()
+
+    def follow_own_clock(self, wall: float) -> None:
+        """Advance only to let state expire. That time is not saved, because the next version may have event times."""
+        self.has_own_clock = True
+        self.advance(wall, BEGINNING)
 
     def catch_up(self) -> None:
         """Move the input watermark to the given one, unless a tuple that has waited would become late."""
@@ -134,7 +141,7 @@ class EventTime:
             return self.holds.next_at()
         waits = self.state.waits
         may_lag = self.task.calls is not None or len(waits.timers) > 0 or len(waits.sides) > 0
-        return max(self.before_end, self.last_input) if may_lag else END
+        return max(self.before_end, self.last_input, self.after_end) if may_lag else END
 
     def watermark_wanted(self, provisional: float, is_silent: bool) -> float:
         """The earliest watermark at which all work is due that is due by the provisional one.
@@ -152,7 +159,9 @@ class EventTime:
     @property
     def watermark_to_save(self) -> float:
         """At the end of all input it is that of the last row, because a savepoint may continue with more rows."""
-        return self.last_input if self.input_watermark == END else self.input_watermark
+        if self.input_watermark == END or self.has_own_clock:
+            return max(self.last_input, self.after_end)
+        return self.input_watermark
 
     def take_snapshot(self, snapshot: Snapshot) -> None:
         watermark = self.watermark_to_save

@@ -82,6 +82,12 @@ class SpoutFeed:
         assert wall is not None
         return wall()
 
+    def arrival_clock(self) -> Callable[[], float] | None:
+        return self._read_emit_clock if self.spout.emitter.ignores_future else None
+
+    def _read_emit_clock(self) -> float:
+        return self.spout.emitter.emit_clock.read(self.wall(), self.now())
+
     def results_written(self) -> Literal["at once", "paced", "each interval"]:
         plan = self.context.plan
         if any(is_at_least_once(plan, name) for name in plan.downstream(self.context.component)):

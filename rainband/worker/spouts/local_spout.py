@@ -192,7 +192,8 @@ class LocalSpout(LocalTask):
         restoring.seek(self, position, finished)
         own = self.reliable.current_position() if self.reliable and self.opened and self.can_seek else None
         self.runner.emitter.progress.restore(watermark, restoring.now, restoring.wall, own)
-        self.runner.emitter.emit_clock.resume(self.runner.emitter.progress.last)
+        delay_s = self.context.plan.components[self.component].wall_clock_delay_s or 0.0
+        self.runner.emitter.emit_clock.resume(self.runner.emitter.progress.last + delay_s)
 
     def take_over(self, survivor: LocalSpout, restoring: Restoring) -> None:
         """Continue a spout of the previous generation that cannot seek."""
