@@ -11,6 +11,7 @@ from random import Random
 
 import pytest
 
+from kit.pieces import tiny_pieces
 from rainband import (
     JoinBolt,
     ListState,
@@ -139,7 +140,6 @@ def job(bolt, rows, config, *, keys=100, tasks=2, ends=True):
 @pytest.fixture
 def cluster(monkeypatch):
     """Some dozen rows fill the memory, and some more a file."""
-    monkeypatch.setattr("rainband.worker.checkpointing.disk_state.ROWS_SHARE", 0.03)
     monkeypatch.setattr("rainband.worker.checkpointing.disk_chain.SLICE_BYTES", 2000)
     monkeypatch.setattr("rainband.worker.checkpointing.disk_chain.COPY_BYTES", 4000)
     monkeypatch.setattr("rainband.worker.checkpointing.disk_chain.FILE_BYTES", 20_000)
@@ -148,7 +148,7 @@ def cluster(monkeypatch):
     monkeypatch.setattr("rainband.checkpoints.file_chain.SMALL_BYTES", 2000)
     monkeypatch.setattr("rainband.checkpoints.file_chain.PIECE_BYTES", 3000)
     written.clear()
-    with LocalCluster(virtual_clock=True, slots=1, check_values=False) as made:
+    with tiny_pieces(rows_share=0.03), LocalCluster(virtual_clock=True, slots=1, check_values=False) as made:
         yield made
 
 

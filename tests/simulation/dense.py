@@ -18,6 +18,7 @@ from unittest.mock import patch
 
 import msgspec
 
+from kit.pieces import tiny_pieces
 from rainband.checkpoints import file_chain
 from rainband.clock import VirtualClock
 from rainband.host.messages import CheckpointDone
@@ -25,7 +26,7 @@ from rainband.messaging.memory_network import MemoryHub
 from rainband.nimbus.checkpointing.checkpoints import TopologyCheckpoints
 from rainband.records.heartbeats import WorkerState
 from rainband.records.placement import Assignment, Placement, Slot, TopologyStatus
-from rainband.worker.checkpointing import disk_chain, disk_state, disk_tables
+from rainband.worker.checkpointing import disk_chain, disk_tables
 from rainband.worker.surroundings import Surroundings
 from rainband.worker.tasks.local_task import LocalTask
 from rainband.worker.worker import Worker
@@ -243,7 +244,7 @@ def run_dense(seed: int, directory: Path | None = None, waits: bool = False, **k
 def little_memory():
     """A few rows fill the memory, and the files are swept all the time, in small slices."""
     with (
-        patch.multiple(disk_state, ROWS_SHARE=0.004),
+        tiny_pieces(rows_share=0.004),
         patch.multiple(disk_tables, RECORD_BYTES=4, TRANSACTION_ROWS=3),
         patch.multiple(file_chain, SMALL_BYTES=2000, SMALL_FILES=3),
         patch.multiple(disk_chain, SLICE_BYTES=400, COPY_BYTES=400, FILE_BYTES=8000, COMPACTION_PACE=0),
@@ -251,9 +252,9 @@ def little_memory():
         yield
 
 
-def run_on_disk(seed: int, paced: bool = False) -> DenseOutcome:
+def run_on_disk(seed: int, paced: bool = False, lists: bool = False) -> DenseOutcome:
     with TemporaryDirectory() as directory, little_memory():
-        return run_dense(seed, Path(directory), paced=paced)
+        return run_dense(seed, Path(directory), paced=paced, lists=lists)
 
 
 def run_paced(seed: int, lists: bool = False) -> DenseOutcome:

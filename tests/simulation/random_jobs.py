@@ -281,6 +281,8 @@ def job(seed: int, run: str, version: int = 0) -> Topology:
     """The topology of a seed. Another `version` has other numbers of bolt tasks."""
     rng, parallelism = Random(seed), Random(f"{seed} {version}")
     config = {"topology.workers": rng.choice([1, 2, 3]), "topology.checkpoint.interval.secs": rng.choice([0.1, 0.3, 1])}
+    if seed % 4 == 3 and run != "undisturbed":
+        config["topology.state.memory.mb"] = 1
     builder = TopologyBuilder("job", config=config)
     sources: dict[str, str] = {}  # the spout that a component's rows come from
     ordered = []  # the components whose rows have different times

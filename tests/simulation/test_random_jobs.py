@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from kit.pieces import tiny_pieces
 from kit.placed import LONG
 from rainband import LocalCluster, UsageError, complete_topology
 from simulation.random_jobs import Store, job
@@ -20,7 +21,8 @@ from simulation.random_jobs import Store, job
 @pytest.mark.parametrize("seed", range(2000 if LONG else 20))
 def test_whatever_happens_the_results_are_the_same(seed: int, tmp_path: Path) -> None:
     undisturbed = complete_topology(job(seed, "undisturbed")).state("end")["rows"]
-    stored = disturbed(seed, tmp_path)
+    with tiny_pieces(rows_share=0.05):
+        stored = disturbed(seed, tmp_path)
     assert sorted(stored["end"], key=repr) == sorted(undisturbed, key=repr)
     assert sorted(stored["store"], key=repr) == sorted(undisturbed, key=repr)
 

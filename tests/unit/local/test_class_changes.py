@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 import pytest
 
+from kit.pieces import tiny_pieces
 from rainband import ListState, LocalCluster, MapState, ReliableSpout, State, StatefulBolt, TopologyBuilder
 from rainband.checkpoints.database_tables import DatabaseTable
 from rainband.errors import Refused
@@ -81,7 +82,7 @@ def evaluated(text):
 @pytest.fixture
 def cluster():
     script.clear()
-    with LocalCluster(virtual_clock=True, supervisors=1, slots=2, check_values=False) as made:
+    with tiny_pieces(), LocalCluster(virtual_clock=True, supervisors=1, slots=2, check_values=False) as made:
         yield made
 
 
@@ -192,13 +193,14 @@ def test_a_field_that_may_have_been_renamed_is_named_in_a_notice(cluster, deploy
         ("class A(Enum): X = 1; Y = 2", "{A.X: 1, A.Y: 2}", "class A(Enum): X = 1; Y = 1", "are equal in the new code"),
     ],
 )
-def test_later_edits_of_a_long_list_do_not_hide_an_item_that_no_longer_fits(cluster, deploy, old, item, new, problem):
-    deploy(old, "memory", KeepsItems)
+@pytest.mark.parametrize("place", MEMORY_MB)
+def test_later_edits_of_a_list_do_not_hide_an_item_that_no_longer_fits(cluster, deploy, place, old, item, new, problem):
+    deploy(old, place, KeepsItems)
     add(cluster, ("1", f"[{item}, *range(2000)]"))
     for _ in range(9):
         add(cluster, ("1", "[0]"))
     with pytest.raises(Refused, match=problem):
-        deploy(new, "memory", KeepsItems)
+        deploy(new, place, KeepsItems)
 
 
 ACCOUNT = "@dataclass(frozen=True)\nclass Account:\n number: int"
@@ -256,12 +258,27 @@ def test_keys_that_cannot_be_loaded_can_be_skipped(cluster, deploy, place):
 
 
 @pytest.mark.parametrize("change", [f"{ACCOUNT}; region: str", "class Other: pass"], ids=["a new field", "no class"])
-def test_the_key_of_a_long_list_that_cannot_be_loaded_is_refused_or_skipped(cluster, deploy, change):
-    deploy(ACCOUNT, "memory", KeepsItems)
+@pytest.mark.parametrize("place", MEMORY_MB)
+def test_the_key_of_a_long_list_that_cannot_be_loaded_is_refused_or_skipped(cluster, deploy, place, change):
+    deploy(ACCOUNT, place, KeepsItems)
     add(cluster, ("Account(7)", "range(2000)"), ("Account(8)", "[1]"), ("2", "range(100)"))
     for _ in range(9):
         add(cluster, ("Account(7)", "[0]"))
     with pytest.raises(Refused, match=r"'keep.value' cannot be loaded"):
-        deploy(change, "memory", KeepsItems)
-    running = deploy(change, "memory", KeepsItems, skip_unloadable=True)
+        deploy(change, place, KeepsItems)
+    running = deploy(change, place, KeepsItems, skip_unloadable=True)
     assert dict(running.scan("keep")) == {(2,): {"value": list(range(100))}}
+
+
+def test_a_list_in_pieces_loses_only_the_item_that_cannot_be_loaded(cluster, deploy):
+    deploy(ACCOUNT, "disk", KeepsItems)
+    add(cluster, ("1", "[*range(20), Account(7), *range(20, 40)]"))
+    running = deploy("class Other: pass", "disk", KeepsItems, skip_unloadable=True)
+    assert running.state("keep", 1) == {"value": list(range(40))}
+
+
+def test_the_keys_of_lists_in_pieces_may_not_become_equal(cluster, deploy):
+    deploy(REGIONS[0], "disk", KeepsItems)
+    add(cluster, (REGIONS[1], "range(40)"), (REGIONS[2], "range(40)"))
+    with pytest.raises(Refused, match=r"the keys Account.* and Account.* in 'keep.value' are equal in the new code"):
+        deploy(ACCOUNT, "disk", KeepsItems)

@@ -1,4 +1,4 @@
-"""Windows, joins and lists that are saved as edits match a plain model, whatever happens to their topology."""
+"""Windows, joins and lists, saved as edits or pieces, match a plain model whatever happens to their topology."""
 
 import random
 from collections import defaultdict
@@ -6,6 +6,7 @@ from collections import defaultdict
 import pytest
 
 from kit import window_jobs as jobs
+from kit.pieces import tiny_pieces
 from kit.placed import LONG
 from rainband import ListState, LocalCluster, Sessions, Sliding, State, StatefulBolt, Tumbling
 from rainband.records.checkpoints import SAVES_EDITS
@@ -114,6 +115,7 @@ def check_history(running, rows):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(12) if LONG else [1])
+@tiny_pieces(rows_share=0.1)
 def test_long_lists_match_a_model_through_failures_kills_and_deploys(cluster, seed):
     dice, rows = random.Random(seed), rows_for(seed, 260)
     for number, count in enumerate([120, 160, 220]):

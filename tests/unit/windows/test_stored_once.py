@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from kit import window_jobs as jobs
+from kit.pieces import tiny_pieces
 from kit.placed import LONG
 from rainband import InvalidTopology, Last, LocalCluster, Refused, Sessions, Sliding, Tumbling, complete_topology
 from rainband.records.checkpoints import STORED_ONCE
@@ -21,7 +22,7 @@ UNSHARED = [{"updates": "all", "early_s": 0.5}, {"in_place": True}]
 @pytest.fixture
 def cluster():
     jobs.failed_once.clear()
-    with LocalCluster(virtual_clock=True, record=True, raise_errors=False, seed=1) as cluster:
+    with tiny_pieces(), LocalCluster(virtual_clock=True, record=True, raise_errors=False, seed=1) as cluster:
         yield cluster
 
 

@@ -8,6 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from kit.pieces import tiny_pieces
 from kit.waiting import WRITTEN, Count, Events, Written, count_below, run_with_trouble, written
 from rainband import (
     Bolt,
@@ -130,9 +131,10 @@ class AsyncEdits(Edits):
 
 @SLOW
 @pytest.mark.parametrize("config", [{}, {"topology.state.memory.mb": 16}], ids=["memory", "disk"])
+@tiny_pieces()
 def test_every_edit_of_state_has_the_effect_that_it_has_in_a_plain_bolt(config):
     rows = [(at % 3, at) for at in range(900)]
-    expected = by_key(run(Edits(), rows, raise_errors=False, config=config))
+    expected = by_key(run(Edits(), rows, raise_errors=False))
     assert by_key(run(AsyncEdits(), rows, raise_errors=False, config=config, timeout_s=600)) == expected
     assert all(len(results) > 250 for results in expected.values())
 
