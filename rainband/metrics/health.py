@@ -88,6 +88,7 @@ def with_health(
     if has_state:
         findings += of_memory(now.workers)
     unproved = [*proofs.of_checkpoints(now, lately, overdue_s), *proofs.of_rows(now, lately, terms)]
+    unproved += of_budgets(now.workers)
     # A bolt that fails every row explains why the trees of its spout fail, so it comes first.
     unproved.sort(key=lambda found: found.kind == "trees_fail")
     is_loading = any(worker.loading for worker in now.workers)  # rows and checkpoints wait for that
@@ -277,6 +278,13 @@ def of_memory(workers: Sequence[WorkerHeartbeat]) -> Iterator[Finding]:
         if left is not None and left < ROOM_TO_GROW * used:
             text = f"Memory is low on {host}: workers are using {used / 1e6:,.0f} MB, with {left / 1e6:,.0f} MB left."
             yield degraded("low_memory", text, "Set or lower topology.state.memory.mb, to keep state on disk.")
+
+
+def of_budgets(workers: Sequence[WorkerHeartbeat]) -> Iterator[Finding]:
+    """Workers that crawl because their changed state keeps filling the memory budget."""
+    for worker in workers:
+        if (hold := worker.budget_hold) is not None:
+            yield degraded("memory_budget", sentence(hold.text), sentence(hold.cure), hold.component)
 
 
 def obstacle_of(now: Statistics, component: ComponentStatistics, trend: Trend, terms: Terms) -> Finding | None:

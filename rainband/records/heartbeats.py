@@ -59,6 +59,17 @@ class HeldErrors(Record, frozen=True):
     at: float
 
 
+class BudgetHold(Record, frozen=True):
+    """The memory budget of a worker has lately held its bolts back for much of the time."""
+
+    component: str
+    """The component that has the state with the largest rows."""
+    text: str
+    """The explanation, for people."""
+    cure: str
+    """The suggested fix."""
+
+
 class StreamCount(Record, frozen=True):
     """The number of tuples that one component has sent on one stream."""
 
@@ -318,6 +329,7 @@ class WorkerHeartbeat(Record, frozen=True):
     no_reuse_until: float = 0.0  # sent with `ended_generation`, for the field of the same name in the assignment
     follows_planned_exit: bool = False  # the last process on its slot has asked for a new one, and has not crashed
     release: str = ""  # of rainband, from 0.9.0 on
+    budget_hold: BudgetHold | None = None
 
 
 class DiskSpace(Record, frozen=True):
