@@ -8,7 +8,7 @@ from typing import Any
 
 from rainband.config.settings import Config
 from rainband.durations import Seconds, in_seconds, timedeltas_in_seconds
-from rainband.errors import InvalidTopology
+from rainband.errors import InvalidTopology, StateRefused
 from rainband.groupings.specs import FIELDS, GLOBAL, SHUFFLE
 from rainband.local.cluster import LocalCluster, LocalRunning
 from rainband.local.engine import Engine
@@ -130,6 +130,11 @@ def run_bolt(
                 run_ticks(cluster, running, ticks)
                 source.ticking = False
             completed = run_to_end(cluster, watch, running, timeout_s)
+        except StateRefused as error:
+            if "shared state" not in error.message:
+                raise
+            fix = "run_bolt cannot broadcast. Test it with run_topology, in a topology that has an all_grouping"
+            raise StateRefused(error.message, fix) from error
         finally:
             # The bolt belongs to the test, which may run it again. So remove what the worker has attached to it.
             unbind_tables(bolt)

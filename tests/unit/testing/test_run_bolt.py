@@ -7,7 +7,19 @@ from dataclasses import dataclass
 
 import pytest
 
-from rainband import Bolt, FailTuple, InvalidTopology, ManualBolt, Spout, TopologyContext, Tuple, run_bolt
+from rainband import (
+    Bolt,
+    FailTuple,
+    InvalidTopology,
+    ManualBolt,
+    Spout,
+    State,
+    StatefulBolt,
+    TopologyContext,
+    Tuple,
+    run_bolt,
+)
+from rainband.errors import StateRefused
 
 
 class Split(Bolt):
@@ -180,3 +192,14 @@ def test_rows_may_be_dicts_and_models() -> None:
     assert run_bolt(Receipt(), rows) == [("tea", 3), ("jam", 4), ("air", None)]
     with pytest.raises(InvalidTopology, match=r"no row has the fields \['cent'\]"):
         run_bolt(Receipt(), rows, fields=["item", "cent"])
+
+
+def test_a_change_of_shared_state_points_to_run_topology() -> None:
+    class Screen(StatefulBolt):
+        limit = State(100, shared=True)
+
+        def execute(self, tup: Tuple) -> None:
+            self.limit = tup["limit"]
+
+    with pytest.raises(StateRefused, match=r"run_bolt cannot broadcast\. Test it with run_topology"):
+        run_bolt(Screen(), [{"limit": 5}])
