@@ -7,20 +7,21 @@ import gc
 import math
 import sys
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
+from rainband.cli.closed_output import BROKEN_PIPE, OutputWatch, discard_output, is_output_closed
 from rainband.cli.daemons import log_to_stderr, stopped_by_signals
 from rainband.cli.debugging import Debugger
 from rainband.cli.exit_deadline import ExitDeadline
 from rainband.cli.failures import FirstErrors, describe_error, group_errors, rows_lost, side_notes
 from rainband.cli.from_storm import StormTarget
 from rainband.cli.options import parse_renames
-from rainband.cli.output import escape_controls, format_table, print_json, print_note, print_nothing, print_text
+from rainband.cli.output import format_table, one_line, print_json, print_note, print_nothing, print_text
 from rainband.cli.progress import has_end, status_line, wait_for_news, with_bar
 from rainband.cli.requirements import install_requirements, with_requirements
 from rainband.cli.stopped_line import StoppedLine, retry_times_s
@@ -33,6 +34,7 @@ if TYPE_CHECKING:
     from rainband.local.cluster import LocalCluster, LocalRunning
     from rainband.local.engine import Engine
     from rainband.records.heartbeats import ErrorRecord
+    from rainband.records.letters import LetterGroup
     from rainband.records.statistics import ComponentStatistics, Statistics
     from rainband.topology.graph import Topology
 
@@ -84,12 +86,13 @@ def run_locally(target: str | Topology, options: LocalOptions) -> int:
         topology, warnings = prepare_topology(target, options)
         log_to_stderr(verbose=False)  # after loading the file, which may configure logging itself
         began = clock.now()
-        cluster = start_cluster(stack, options, debugger)
+        output = OutputWatch(topology)
+        cluster = start_cluster(stack, options, debugger, output)
         until = math.inf if options.limit_s is None else began + options.limit_s
         start, repeats = ("", []) if options.state is None else describe_start(topology, Path(options.state))
         warnings += tuple(repeats)
         first_errors = FirstErrors(
-            lambda text: None if debugger.has_quit else note(text),
+            lambda text: None if debugger.has_quit or (BROKEN_PIPE in text and is_output_closed()) else note(text),
             topology.warnings,
             tracebacks=not isinstance(target, str),  # `python job.py` has no -v
         )
@@ -107,13 +110,25 @@ def run_locally(target: str | Topology, options: LocalOptions) -> int:
             with progress_report(topology, options.as_json, debugger) as (report, every_s):
                 wait = wait_for_news(cluster, topology)
                 broken, was_drained = watch(
-                    running, first_errors, processes, clock, until, report, every_s, wait, retry_times_s(topology)
+                    running,
+                    first_errors,
+                    processes,
+                    clock,
+                    until,
+                    report,
+                    every_s,
+                    wait,
+                    retries_s=retry_times_s(topology),
+                    output=output,
                 )
         except KeyboardInterrupt:
             interrupted, running = True, interrupted_topology(cluster, topology.name)
         if debugger.has_quit:
             note(f"{topology.name} stopped because you quit the debugger")
             raise KeyboardInterrupt
+        if not (was_drained or interrupted) and output.must_end(first_errors.latest):
+            cluster.close(quiet=True, timeout_s=0)
+            return output.report_end(first_errors.latest)
         if options.state is not None and not running.failure():
             save_last_rows(cluster, running)
         if not processes:
@@ -121,8 +136,11 @@ def run_locally(target: str | Topology, options: LocalOptions) -> int:
         statistics, errors = running.statistics(), running.errors()
         statistics = replace(statistics, drained=statistics.drained or was_drained)
         first_errors.update(running, statistics)
+        groups = running.dead_letters(limit=0, by_error=True).groups if statistics.dead_letters else ()
+    discard_output()
     if options.as_json or not never_ran(statistics, processes):
-        _summarise(statistics, errors, warnings, clock.now() - began, options.as_json, options.verbose, first_errors)
+        with contextlib.suppress(BrokenPipeError):  # the exit code still tells how the run has ended
+            _summarise(statistics, errors, groups, warnings, clock.now() - began, options, first_errors)
     if interrupted:
         raise KeyboardInterrupt
     return judge_run(topology.name, statistics, broken, options)
@@ -151,7 +169,9 @@ def prepare_topology(target: str | Topology, options: LocalOptions) -> tuple[Top
     return topology, tuple(warnings)
 
 
-def start_cluster(stack: contextlib.ExitStack, options: LocalOptions, debugger: Debugger) -> LocalCluster:
+def start_cluster(
+    stack: contextlib.ExitStack, options: LocalOptions, debugger: Debugger, output: OutputWatch
+) -> LocalCluster:
     """Start a cluster, and set this process up like a worker. Closing `stack` undoes both."""
     from rainband import LocalCluster
     from rainband.local.printed_lines import LOG_SETTINGS
@@ -168,7 +188,7 @@ def start_cluster(stack: contextlib.ExitStack, options: LocalOptions, debugger: 
         processes=options.processes, check_values="sample", config=config, secrets=options.secrets, state=options.state
     )
     if cluster._processes is not None:
-        cluster._processes.follow_prints(print_for_worker)
+        cluster._processes.follow_prints(output.relay)
     else:
         exit_deadline.watch(cluster)
         stack.enter_context(cluster.do(debugger.watching))
@@ -196,14 +216,6 @@ def judge_run(name: str, statistics: Statistics, broken: str, options: LocalOpti
             fix = f"{statistics.retrying:,} rows failed and are waiting for a retry"
         raise NotReached(f"{name} was not drained after {options.timeout_s} s", fix)
     return 1 if gave_up(statistics) else 0
-
-
-def print_for_worker(stream_name: str, text: str) -> None:
-    stream = getattr(sys, stream_name)
-    encoding = stream.encoding or "utf-8"
-    shown = escape_controls(text) if stream.isatty() else text
-    stream.write(shown.encode(encoding, "backslashreplace").decode(encoding))
-    stream.flush()
 
 
 def check_attributes(engine: Engine) -> None:
@@ -276,8 +288,9 @@ def watch(
     every_s: float,
     wait: Callable[[float], bool],
     retries_s: dict[str, float] | None = None,
+    output: OutputWatch | None = None,
 ) -> tuple[str, bool]:
-    """Report errors and progress until the topology is drained, a worker cannot start, or it is `until`.
+    """Report errors and progress until `until`, or until the topology is drained, cannot start or loses its reader.
 
     Returns the reason if broken code stops the line before that, and whether it was drained. A later look may not say
     so, while a sink is told of the next checkpoint.
@@ -287,6 +300,8 @@ def watch(
     statistics = running.statistics()
     while not statistics.drained:
         first_errors.update(running, statistics)
+        if output is not None and output.must_end(first_errors.latest):
+            return "", False
         now = clock.now()
         stopped.update(statistics, [*first_errors.notices, *first_errors.latest], now)
         if stopped.reason or statistics.failure or now >= until or never_ran(statistics, processes):
@@ -324,21 +339,22 @@ def gave_up(statistics: Statistics) -> bool:
 def _summarise(
     statistics: Statistics,
     errors: tuple[ErrorRecord, ...],
+    groups: Sequence[LetterGroup],
     warnings: tuple[str, ...],
     seconds: float,
-    as_json: bool,
-    verbose: bool,
+    options: LocalOptions,
     first_errors: FirstErrors,
 ) -> None:
     from rainband.metrics.causes import cause_in
 
+    verbose = options.verbose
     names = ("name", "drained", "emitted", "acked", "failed", "replayed", "dead_letters", "lost", "pending", "errors")
-    if as_json:
+    if options.as_json:
         document = {name: getattr(statistics, name) for name in (*names, "late", "evicted", "health")}
         notices = [error for error in errors if not error.count and error.error not in warnings]
         warnings += tuple(dict.fromkeys([describe_error(error, labels=statistics.labels) for error in notices]))
         warnings += (*sorted(first_errors.advised), *side_notes(statistics))
-        document |= {"seconds": round(seconds, 3), "warnings": warnings}
+        document |= {"seconds": round(seconds, 3), "warnings": warnings, "dead_letter_groups": groups}
         print_json({**document, "components": statistics.components, "failures": errors})
         return
     columns = ["component", "tasks", "executed", "emitted", "acked", "failed", "errors"]
@@ -358,10 +374,32 @@ def _summarise(
             print_note(describe_error(error, count, statistics.labels))
         if verbose and error.traceback:
             print_note(error.traceback.rstrip())
+    for line in describe_dead_letters(groups, errors, statistics):
+        print_note(line)
     hint = "" if first_errors.tracebacks else "-v shows tracebacks"
     after = "next: rainband up, rainband submit FILE" if verbose or not errors else hint
     parts = [f"{_end(statistics)} after {seconds:.1f} s", rows_lost(statistics), after]
     print_text("; ".join(filter(None, parts)))
+
+
+def describe_dead_letters(
+    groups: Sequence[LetterGroup], errors: Sequence[ErrorRecord], statistics: Statistics
+) -> Iterator[str]:
+    """Yield a reason for each group that no printed error explains, because the dead letters end with the run."""
+    from rainband.metrics.causes import pattern_of
+    from rainband.metrics.health import rows
+    from rainband.topology.whole_rows import WHOLE_ROW
+
+    texts = [error.error.removeprefix("dead-lettered a row: ") for error, _ in group_errors(errors, statistics)]
+    printed = set(map(pattern_of, texts))
+    for group in groups:
+        if not group.examples:
+            continue
+        letter = group.examples[0]
+        if pattern_of(letter.error) not in printed:
+            who = statistics.labels.get(group.component, group.component)
+            values = letter.values.get(WHOLE_ROW, letter.values)
+            yield one_line(f"{who}: {rows(group.count)} dead-lettered: {letter.error} on {values!s:.200}")
 
 
 def _components(statistics: Statistics) -> list[ComponentStatistics]:

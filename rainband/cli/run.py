@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
+from rainband.cli.closed_output import discard_output
 from rainband.cli.local_run import LocalOptions, run_locally
 from rainband.cli.output import print_error
 from rainband.cli.targets import without_log
@@ -28,5 +29,6 @@ def run_here(build: Callable[[], Topology], **options: Any) -> None:
         code = 0
     except RainbandError as error:
         code = print_error(error, as_json=False)
+    discard_output()
     if code:
         raise SystemExit(code)
