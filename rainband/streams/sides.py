@@ -142,7 +142,7 @@ class SideSteps(BatchResults, LatestBolt, operator=SideOperator):
             return super().make_chain()
         first = Node(self.method, self.program.first.label, self.apply, [self.program.first])
         first.after_failure = self._option_hooks
-        chain = Chain(replace(self.program, first=first), self.emit)
+        chain = Chain(replace(self.program, first=first), self.emit, self)
         assert isinstance(chain.first, Apply)
         self.step = chain.first
         return chain

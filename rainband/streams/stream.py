@@ -20,6 +20,7 @@ from rainband.streams.keyed import EarlyWindows, KeyedStream, WindowedStream, no
 from rainband.streams.sides import Latest, SideOptions, step_with_side
 from rainband.streams.steps import SOURCE, Address, BatchOptions, Calls, Head, Options, Read, Shape, Step, Write
 from rainband.streams.traits import BRANCHES, CONSUMES, MAPS, PASSES_ON, Order, Traits
+from rainband.streams.writing import describe_dump_difference
 from rainband.tables.cache import CACHE_ROWS, CACHE_S
 from rainband.topology.inspection import is_async
 from rainband.windows import Aligned
@@ -280,6 +281,8 @@ class Stream(Generic[T]):
             raise InvalidTopology(f"write() was given {sink!r:.80}", fix)
         if isinstance(fields, str):
             raise InvalidTopology(f"write() was given fields={fields!r:.80}", f"Write fields=[{fields!r:.80}]")
+        if not fields and self.shape.fields and (warning := describe_dump_difference(self.shape.of)):
+            self.builder.warn(warning)
         name = name or self.builder.name_of_sink(sink, tuple(fields) or self.shape.fields)
         options = {"parallelism": parallelism, "cpu": cpu, "memory_mb": memory_mb, "resources": resources}
         calls = {"after_failure": after_failure, "after_failure_on": after_failure_on}

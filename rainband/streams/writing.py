@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from os import PathLike
-from typing import Any, NoReturn
+from typing import Any, NoReturn, get_args
 from zlib import crc32
 
 from rainband import Sink, Tuple
 from rainband.bad_values import bad_value
+from rainband.models import PYDANTIC, family_of
 from rainband.streams.elements import fields_of, record_of
 
 LABEL_LENGTH_MAX = 40
@@ -32,6 +33,43 @@ def columns_of(element: Any) -> dict[str, Any]:
             problem = "write() got a dict with the key '', but a column needs a name: rename or drop that key"
             raise bad_value(TypeError(problem))
     return columns
+
+
+def describe_dump_difference(kind: Any) -> str:
+    """The warning for a pydantic model whose own dump differs from the row that `write` makes of it, or ""."""
+    differences = list(_dump_differences(kind)) if family_of(kind) == PYDANTIC else []
+    if not differences:
+        return ""
+    return (
+        f"write() writes the fields of {kind.__name__} as they are, although its own dump {', '.join(differences)}. "
+        "No row is lost. Add .map(lambda model: model.model_dump()) before it, or pass fields= to choose the columns"
+    )
+
+
+def _dump_differences(model: Any) -> Iterator[str]:
+    decorators = model.__pydantic_decorators__
+    serializers = [each.info for each in decorators.field_serializers.values()]
+    serialized = {name for serializer in serializers if _applies_in_python(serializer) for name in serializer.fields}
+    for name, field in model.model_fields.items():
+        if field.exclude or getattr(field, "exclude_if", None):
+            yield f"excludes {name}"
+        elif serialized & {name, "*"} or any(map(_has_serializer, [field.annotation, *field.metadata])):
+            yield f"changes {name}"
+        elif model.model_config.get("serialize_by_alias") and field.serialization_alias not in (None, name):
+            yield f"renames {name}"
+    yield from [f"adds {name}" for name in model.model_computed_fields]
+    if any(_applies_in_python(each.info) for each in decorators.model_serializers.values()):
+        yield "runs its model_serializer"
+
+
+def _has_serializer(annotation: Any) -> bool:
+    if type(annotation).__name__ in ("PlainSerializer", "WrapSerializer"):
+        return _applies_in_python(annotation)
+    return any(map(_has_serializer, get_args(annotation)))
+
+
+def _applies_in_python(serializer: Any) -> bool:
+    return not serializer.when_used.startswith("json")
 
 
 def refuse_missing_column(name: str, columns: Mapping[str, Any]) -> NoReturn:
