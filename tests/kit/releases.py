@@ -18,7 +18,18 @@ PROMISES = Path(__file__).parents[1] / "unit" / "promises"
 JOBS = PROMISES / "job"
 SURFACE = PROMISES / "surface.txt"
 BEAM_SURFACE = PROMISES / "beam.txt"
-RELEASES = ["256525f", "fc7e9dff", "b7059b58", "40e9d2e0", "79a038e6", "caf59a26", "3ed2be9c", "96758e8e", "c691ba70"]
+RELEASES = [
+    "256525f",
+    "fc7e9dff",
+    "b7059b58",
+    "40e9d2e0",
+    "79a038e6",
+    "caf59a26",
+    "3ed2be9c",
+    "96758e8e",
+    "c691ba70",
+    "0991510e",
+]
 
 
 def parse(text):

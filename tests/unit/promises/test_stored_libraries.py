@@ -16,6 +16,7 @@ blocks = sample_fixture("blocks.zip")
 mirror = sample_fixture("mirror.zip")
 logs = sample_fixture("logs.zip")
 schedule = sample_fixture("schedule.zip")
+start = sample_fixture("start.zip")
 
 
 @pytest.mark.slow
@@ -105,3 +106,16 @@ def test_a_schedule_and_a_window_with_early_results_continue(schedule, is_pickle
         cluster.advance(20)
         assert sorted(set(sources_job.kept(running))) == [10, 30, 60, 100, 150]
         assert not running.dead_letters(late=True).letters
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_pickled", [True, False])
+def test_a_schedule_does_not_repeat_its_start(start, is_pickled):
+    import sources_job
+    import start_job
+
+    spout = pickle.loads((start / "start.spout").read_bytes()) if is_pickled else None
+    with LocalCluster(virtual_clock=True) as cluster:
+        running = cluster.submit(start_job.scheduled(spout), start_from="started.savepoint")
+        running.wait_until(lambda _: 1 in sources_job.kept(running), 120)
+        assert sources_job.kept(running) == [0, 1]
