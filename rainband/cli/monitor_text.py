@@ -12,6 +12,7 @@ from rainband.cli.output import format_duration, one_line
 from rainband.metrics.diagnosis import sentence
 from rainband.records.health import Finding, see, text_of
 from rainband.records.heartbeats import EventClock
+from rainband.records.statistics import Cause
 
 if TYPE_CHECKING:
     from rainband.records.history import HistoryPoint
@@ -41,6 +42,8 @@ def explanations(now: Statistics) -> list[str]:
     """What is wrong, the worst first, then what limits the speed, and the late rows of earlier minutes."""
     texts = [_with_cure(finding, now) for finding in now.health.findings]
     is_said = any(found.text == now.diagnosis.text for found in now.health.findings)
+    if now.diagnosis.cause is Cause.FAILING:
+        is_said = is_said or any(finding.component == now.diagnosis.component for finding in now.health.findings)
     texts += ["" if is_said else _with_cure(now.diagnosis, now), now.standstill, *held_rows(now)]
     if all(finding.kind != "late_rows" for finding in now.health.findings):
         texts += late_rows(now)

@@ -195,7 +195,7 @@ def test_a_warning_is_printed_once(tmp_path: Path) -> None:
     done = subprocess.run(argv, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
     assert [line for line in done.stderr.splitlines() if "cycle" in line] == [
-        "warning: 'loop' -> 'loop' is on a cycle, where the number of tuples is not limited: limit it yourself"
+        "warning: 'loop' -> 'loop' is on a cycle, which has no back-pressure: limit how many tuples are fed back"
     ]
     done = subprocess.run([*argv, "--json"], capture_output=True, text=True, check=False)
     assert (done.returncode, done.stderr) == (0, "")
