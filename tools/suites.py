@@ -88,13 +88,23 @@ def list_extended() -> str:
     return shlex.join(f"tests/{line}" for line in lines if line and not line.startswith("#"))
 
 
+# CI runs these on the distribution's PostgreSQL.
+POSTGRES_TESTS = " ".join(
+    [
+        *(f"tests/integration/test_{name}.py" for name in ("postgres", "sql_sink")),
+        *(f"tests/integration/sql/test_{name}.py" for name in ("changing_servers", "transactions")),
+        *(f"tests/integration/connectors/test_{name}.py" for name in ("databases", "changed_databases", "live_mirror")),
+        "tests/integration/connectors/test_enrich_servers.py -k 'not (mariadb or sqlite or hashes)'",
+    ]
+)
 BEAMS_QUICK = [f"transforms.{name}_test" for name in ("userstate", "sideinputs", "window")]
 KUBELET_TOOLS = "kubernetes-server=1.34 kubernetes-node=1.34 kubernetes-client=1.34"
 KUBELET_TOOLS += " kubernetes-helm etcd coredns docker-compose"
 OPTIONAL = {
     "extended": f"""{BUILT} -n {JOBS + 1} --dist loadfile -m 'not (slow and faults)' {list_extended()}
         make .venv/beam/made; {beams_own(BEAMS_QUICK)} -k 'not with_sdf'""",
-    "stores": f"make .venv/stores; {LONG} {BUILT} {BY_FILE} --timeout=1800 tests/stores",
+    "stores": f"""make .venv/stores; {LONG} {BUILT} {BY_FILE} --timeout=1800 tests/stores
+        RAINBAND_POSTGRES_VERSION=18 {BUILT} {BY_FILE} {POSTGRES_TESTS}""",
     "models": f"make .venv/models; {BUILT} --timeout=1200 tests/models",
     "beam": f"""make .venv/beam/made; {BEAM} tests/beam
         {beams_own(BEAM_MODULES)} -p xdist.plugin -n {JOBS} --outcomes .venv/beam/outcomes.json

@@ -10,10 +10,10 @@ from servers import Unavailable
 from servers.maven import SERVERS
 
 
-def conda_program(name: str, package: str, version: str, cache: Path = SERVERS) -> str:
-    """The path of a program. One that is on the PATH is preferred. Raises Unavailable."""
+def conda_program(name: str, package: str, version: str, cache: Path = SERVERS, *, prefers_path: bool = True) -> str:
+    """The path of a program. With `prefers_path`, one on the PATH is used, whatever its version. Raises Unavailable."""
     prefix = cache / f"{package}-{version}"
-    if found := shutil.which(name) or shutil.which(name, path=prefix / "bin"):
+    if found := (prefers_path and shutil.which(name)) or shutil.which(name, path=prefix / "bin"):
         return found
     if shutil.which("micromamba") is None:
         raise Unavailable(f"there is no {name}: install {package}, or micromamba")

@@ -10,13 +10,20 @@ import tempfile
 from pathlib import Path
 
 from servers import Unavailable, free_port
+from servers.conda import conda_program
 from servers.daemon import certificate
 
+CACHE = Path("/var/tmp/rainband-servers")  # unlike root's home, the user postgres can reach it
 OPTIONS = {"listen_addresses": "127.0.0.1", "unix_socket_directories": "", "shared_buffers": "16MB", "fsync": "off"}
 
 
-def programs() -> Path:
-    """Where initdb and postgres are: Debian keeps them off the path. Raises Unavailable."""
+def programs(version: str = "") -> Path:
+    """Where initdb and postgres are: Debian keeps them off the path. Raises Unavailable.
+
+    A `version`, or the one in RAINBAND_POSTGRES_VERSION, comes from conda-forge.
+    """
+    if version := version or os.environ.get("RAINBAND_POSTGRES_VERSION", ""):
+        return Path(conda_program("initdb", "postgresql", version, CACHE, prefers_path=False)).parent
     found = shutil.which("initdb")
     places = [Path(found).resolve().parent] if found else sorted(Path("/usr/lib/postgresql").glob("*/bin"))
     if not places or not (places[-1] / "postgres").exists():
@@ -27,8 +34,8 @@ def programs() -> Path:
 class Postgres:
     """A server on loopback in a temporary directory, which `close` removes. After `kill` it can be started again."""
 
-    def __init__(self) -> None:
-        self.programs = programs()
+    def __init__(self, version: str = "") -> None:
+        self.programs = programs(version)
         self.port = free_port()
         self.url = f"postgresql://rainband@127.0.0.1:{self.port}/postgres"
         self.user = "postgres" if os.geteuid() == 0 else None
@@ -70,8 +77,8 @@ class Postgres:
 class LogicalPostgres(Postgres):
     """With logical replication. All users but rainband need TLS and their password."""
 
-    def __init__(self) -> None:
-        super().__init__()
+    def __init__(self, version: str = "") -> None:
+        super().__init__(version)
         self.cert, key = certificate(f"{self.directory}/data")
         if self.user is not None:
             shutil.chown(key, self.user)

@@ -7,7 +7,7 @@ import re
 from collections.abc import Mapping, Sequence
 from importlib.util import find_spec
 from typing import TYPE_CHECKING, Any, NamedTuple
-from urllib.parse import urlsplit
+from urllib.parse import unquote, urlsplit
 
 from rainband import TopologyContext, UsageError
 from rainband.error_kinds import with_reason
@@ -22,6 +22,9 @@ LIBPQ_DEFAULTS = {"connect_timeout": TIMEOUT_S, "keepalives_idle": 30, "keepaliv
 URL = re.compile(
     r"(?P<scheme>\w*)[^:]*://(?:[^:/]*(?::[^@]*)?@)?(?P<host>[^/?]*?)(?::(?P<port>\d+))?(?P<path>/[^?]*)?(?:\?|$)"
 )
+# Several hosts, behind a login or in a URL without one. A comma in a password does not count.
+POSTGRES_HOSTS = re.compile(r"postgres[\w+]*://(?:[^@/]*@|(?![^?]*@|[^/]*@))(?P<hosts>[^/?@]*,[^/?@]*)(?:[/?]|$)")
+HOST_AND_PORT = re.compile(r"(?:\[(?P<ipv6>[^\]]+)\]|(?P<name>[^\[\]:]*))(?::(?P<port>[0-9]{1,5}))?")
 TLS_FILES = {"ca", "cert", "key"}
 
 
@@ -32,6 +35,14 @@ class System(NamedTuple):
     schemes: tuple[str, ...]
     module: str
     extra: str
+
+
+class Host(NamedTuple):
+    """One of several hosts in a URL. `text` is how the URL spells it, and `port` is "" for the default."""
+
+    text: str
+    name: str
+    port: str
 
 
 HTTP = System("the server", ("http", "https"), "httpx", "http")
@@ -87,13 +98,15 @@ class Server:
         self.url = f"{scheme}://{rest}"
         fix = f"Use the form {schemes[0]}://user:password@host:port, and an @, / or # in a password as %40, %2F or %23"
         try:
-            self.parts = urlsplit(self.url)
+            without_hosts, hosts = split_hosts(self.url)
+            self.parts = urlsplit(without_hosts)
             self.port = self.parts.port
         except ValueError:
             scheme = ""
         if scheme not in schemes or not rest or self.parts.netloc.count("@") > 1:
             raise UsageError(f"{who} cannot parse its URL", fix)
-        self.name = f"{address.system.name} at {self.parts.netloc.rpartition('@')[2] or 'its socket'}"
+        where = ",".join([host.text for host in hosts]) or self.parts.netloc.rpartition("@")[2]
+        self.name = f"{address.system.name} at {where or 'its socket'}"
         self.has_tls = scheme == schemes[-1]
         self.tls = address.tls
         if self.tls and not self.has_tls:
@@ -120,6 +133,21 @@ class Server:
         return context
 
 
+def split_hosts(url: str) -> tuple[str, list[Host]]:
+    """Take a list of hosts out of a PostgreSQL URL, because only libpq parses it. Other URLs are returned unchanged.
+
+    Raises ValueError for a malformed host.
+    """
+    if (match := POSTGRES_HOSTS.match(url)) is None:
+        return url, []
+    hosts = []
+    for text in match["hosts"].split(","):
+        if (parts := HOST_AND_PORT.fullmatch(text)) is None:
+            raise ValueError("a host is malformed")
+        hosts.append(Host(text, unquote(parts["ipv6"] or parts["name"]), parts["port"] or ""))
+    return url[: match.start("hosts")] + url[match.end("hosts") :], hosts
+
+
 def place_of(url: str, secret: str) -> dict[str, str | list[str]]:
     """Where a URL leads, without its credentials and options. Of a URL in a secret, only the secret's name is known."""
     if (found := URL.match(url.strip())) is None:
@@ -127,6 +155,9 @@ def place_of(url: str, secret: str) -> dict[str, str | list[str]]:
     path = (found["path"] or "/")[1:]
     if found["scheme"] == "sqlite":
         return {"database": [os.path.normpath(path), os.path.realpath(path)]}
+    if several := POSTGRES_HOSTS.match(url.strip()):  # the place stays the same while one of its hosts does
+        hosts = [re.sub(r":\d+$", "", host.lower()) for host in several["hosts"].split(",")]
+        return {"host": hosts, "port": re.findall(r":(\d+)(?=,|$)", several["hosts"]), "database": path}
     return {"host": found["host"].rpartition("@")[2].lower(), "port": found["port"] or "", "database": path}
 
 

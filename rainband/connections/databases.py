@@ -12,25 +12,34 @@ import sqlalchemy as sql
 from sqlalchemy import Engine
 
 from rainband import UsageError
-from rainband.connections.addresses import LIBPQ_DEFAULTS
+from rainband.connections.addresses import LIBPQ_DEFAULTS, split_hosts
 from rainband.extras import missing_extra
 
 EXTRAS = {"psycopg": "postgres", "pymysql": "mariadb"}
+READ_ONLY_ERRORS = ("25006", 1290, 1792, 1836)  # the SQLSTATE, and the numbers of MySQL and MariaDB
 # For one transaction, because a pooler passes the session on to the application. This DateStyle leaves the order of day
 # and month in the dates that a query spells out.
 POSTGRES_FORMATS = """SELECT set_config('DateStyle', 'ISO', true), set_config('IntervalStyle', 'postgres', true),
     set_config('extra_float_digits', '3', true)"""
 
 
-def parse_url(who: str, text: str) -> sql.URL:
-    """The URL with an installed driver and its default options. Raises UsageError, which quotes nothing of the URL."""
+def parse_url(who: str, text: str, *, writes: bool = False) -> sql.URL:
+    """The URL with an installed driver and its default options. Raises UsageError, which quotes nothing of the URL.
+
+    With `writes`, it chooses among several PostgreSQL hosts the one that accepts writes.
+    """
     try:
-        url = sql.make_url(text.strip())
+        without_hosts, hosts = split_hosts(text.strip())
+        url = sql.make_url(without_hosts)
     except (sql.exc.ArgumentError, ValueError):
         url = None
     if url is None or "@" in (url.host or ""):
         fix = "Use the form postgresql://user@host:5432/shop or sqlite:///shop.db, and an @ in a password as %40"
         raise UsageError(f"{who} cannot parse its database URL", fix)
+    if hosts:  # SQLAlchemy takes them only as options
+        default_port = str(url.query.get("port", ""))
+        ports = ",".join([host.port or default_port for host in hosts])
+        url = url.update_query_dict({"host": ",".join([host.name for host in hosts]), "port": ports})
     if url.drivername == "postgres":  # as hosting providers write it
         url = url.set(drivername="postgresql")
     lacks_driver = url.drivername == "postgresql+psycopg2" and find_spec("psycopg2") is None
@@ -46,12 +55,17 @@ def parse_url(who: str, text: str) -> sql.URL:
     if driver == "psycopg":
         defaults = {**LIBPQ_DEFAULTS, "client_encoding": "utf8"}  # or a database in SQL_ASCII gives bytes for text
         url = url.set(query={name: str(value) for name, value in defaults.items()} | dict(url.query))
+    if writes and driver.startswith("psycopg") and "," in ",".join(url.normalized_query.get("host", ())):
+        url = url.set(query={"target_session_attrs": "read-write", **url.query})
     return url
 
 
-def engine_of(who: str, text: str, *, makes_folder: bool = True) -> Engine:
-    """An engine that has not connected yet. Raises UsageError, which quotes nothing of the URL."""
-    url = parse_url(who, text)
+def engine_of(who: str, text: str, *, makes_folder: bool = True, writes: bool = False) -> Engine:
+    """An engine that has not connected yet. Raises UsageError, which quotes nothing of the URL.
+
+    With `writes`, it reconnects when its server has become read-only.
+    """
+    url = parse_url(who, text, writes=writes)
     if makes_folder and url.get_backend_name() == "sqlite" and url.database:
         Path(url.database).parent.mkdir(parents=True, exist_ok=True)
     driver = url.get_dialect().driver
@@ -67,11 +81,13 @@ def engine_of(who: str, text: str, *, makes_folder: bool = True) -> Engine:
         preparer = engine.dialect.identifier_preparer
         preparer.reserved_words = preparer.reserved_words | {"nothing", "returning"}  # which SQLAlchemy does not quote
         sql.event.listen(engine, "checkout", partial(_check_same_file, url.database or ""))
+    elif writes:
+        sql.event.listen(engine, "handle_error", _disconnect_if_read_only)
     return engine
 
 
 def follow_url(engine: Engine, who: str, read_url: Callable[[], str]) -> None:
-    """Make each new connection of `engine` use the URL that `read_url` returns at that time.
+    """Make each new connection of a sink's `engine` use the URL that `read_url` returns at that time.
 
     The engine itself is kept, because users' subclasses add their own listeners to it.
     """
@@ -79,7 +95,7 @@ def follow_url(engine: Engine, who: str, read_url: Callable[[], str]) -> None:
     changed_names: set[str] = set()
 
     def update_arguments(dialect: Any, _record: Any, arguments: list[Any], options: dict[str, Any]) -> None:
-        url = parse_url(who, read_url())
+        url = parse_url(who, read_url(), writes=True)
         if url.get_dialect() is not engine.url.get_dialect():
             raise UsageError(f"{who}: its secret now names another kind of database", "Change it back, or deploy")
         arguments[:], new_options = dialect.create_connect_args(url)
@@ -98,6 +114,14 @@ def inode_of(path: str) -> int:
         return Path(path).stat().st_ino
     except OSError:
         return 0
+
+
+def _disconnect_if_read_only(context: sql.engine.ExceptionContext) -> None:
+    """After a switchover, the connections to the former primary pass every ping, so the pool would keep them."""
+    error = context.original_exception
+    codes = [getattr(error, "sqlstate", None), getattr(error, "pgcode", None), *error.args[:1]]
+    if any(code in READ_ONLY_ERRORS for code in codes):
+        context.is_disconnect = True
 
 
 def _check_same_file(path: str, _connection: Any, record: Any, _proxy: Any) -> None:

@@ -58,7 +58,8 @@ class KeyReader:
                 self._connect()
             return self._found(keys)
         except (sql.exc.DBAPIError, UsageError) as error:
-            where = self.engine.url.set(query={})
+            url = self.engine.url
+            where = url.difference_update_query(url.query.keys() - {"host", "port"})
             raise TableUnavailable(f"the table {self.table.name} at {where} cannot be read: {_reason(error)}") from None
 
     def _connect(self) -> None:

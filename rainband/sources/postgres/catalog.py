@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import cache, partial
 from typing import Any
@@ -11,20 +11,22 @@ from typing import Any
 import psycopg
 from psycopg import sql
 from psycopg.conninfo import conninfo_to_dict
+from psycopg.pq import TransactionStatus
 
 from rainband import UsageError
 from rainband.connections.addresses import LIBPQ_DEFAULTS
 from rainband.error_kinds import with_reason
 from rainband.sources.capture.changes import Cells, Change, Relation
-from rainband.sources.postgres.loaders import JSON_TYPES, loader_of, watching_json
+from rainband.sources.postgres.loaders import JSON_TYPES, Loader, loader_of, watching_json
 from rainband.sources.postgres.pgoutput import lsn_number
 
 DEFAULTS = {**LIBPQ_DEFAULTS, "application_name": "rainband", "tcp_user_timeout": 60_000}
 # Values must be spelled in one way, whatever the database's defaults are. Row security must fail rather than hide rows.
 SETTINGS = """
-    SET client_encoding = UTF8; SET DateStyle = ISO; SET IntervalStyle = postgres; SET TimeZone = UTC;
+    SET client_min_messages = warning; SET DateStyle = ISO; SET IntervalStyle = postgres; SET TimeZone = UTC;
     SET extra_float_digits = 3; SET bytea_output = hex; SET row_security = off; SET statement_timeout = 0;
     SET idle_in_transaction_session_timeout = 0"""
+TRANSACTION_SETTINGS = SETTINGS.replace("SET ", "SET LOCAL ")
 TABLE = """
     SELECT oid, CASE relkind WHEN 'r' THEN 'ONLY ' ELSE '' END || oid::regclass, relreplident
     FROM pg_class WHERE oid = to_regclass(%s) AND relkind IN ('r', 'p')"""
@@ -60,10 +62,30 @@ IS_RUNNING = "SELECT pg_sleep(0.01) FROM pg_locks WHERE transactionid = %s::text
 SLOT_LOOKS = 20
 
 
-def connect(url: str, **options: str) -> Any:
-    connection = psycopg.connect(autocommit=True, prepare_threshold=None, **DEFAULTS | conninfo_to_dict(url) | options)
-    connection.execute(SETTINGS)
+def connect(url: str, *, needs_primary: bool = False, **options: str) -> Any:
+    """Open a connection, and apply SETTINGS if its session is its own. `needs_primary` chooses among several hosts."""
+    parameters: dict[str, Any] = DEFAULTS | conninfo_to_dict(url) | options | {"client_encoding": "UTF8"}
+    if needs_primary and "," in parameters.get("host", ""):
+        parameters.setdefault("target_session_attrs", "primary")
+    connection = psycopg.connect(autocommit=True, prepare_threshold=None, **parameters)
+    try:
+        if "replication" in options:
+            connection.execute("IDENTIFY_SYSTEM")  # it fails if a pooler has ignored that option
+        if "replication" in options or not is_pooled(connection):
+            connection.execute(SETTINGS)
+    except BaseException:
+        connection.close()
+        raise
     return connection
+
+
+def server_pid(connection: Any) -> int:
+    return int(connection.execute("SELECT pg_backend_pid()").fetchone()[0])
+
+
+def is_pooled(connection: Any) -> bool:
+    """Whether the session may be shared with other clients. A pooler gives each client a made-up process id."""
+    return bool(server_pid(connection) != connection.info.backend_pid)
 
 
 def listed(names: Iterable[str]) -> str:
@@ -103,12 +125,31 @@ class Catalog:
 
     def __init__(self, connection: Any, *, exact: bool) -> None:
         self.connection = connection
-        self.loader_of = cache(partial(loader_of, connection, exact=exact))
+        self.is_pooled = is_pooled(connection)
+        self.loader_of = cache(partial(self._find_loader, exact=exact))
+
+    @contextmanager
+    def _settings(self) -> Iterator[None]:
+        """Behind a pooler, apply SETTINGS for one transaction, so that they never reach the application."""
+        if self.is_pooled and self.connection.info.transaction_status == TransactionStatus.IDLE:
+            with self.connection.transaction():
+                self.connection.execute(TRANSACTION_SETTINGS)
+                yield
+        else:
+            yield
+
+    def _find_loader(self, oid: int, *, exact: bool) -> Loader:
+        with self._settings():  # a loader keeps the formats and the time zone that the connection has now
+            return loader_of(self.connection, oid, exact=exact)
 
     def rows(self, query: str, *parameters: object) -> list[Any]:
-        return list(self.connection.execute(query, parameters or None))
+        with self._settings():
+            return list(self.connection.execute(query, parameters or None))
 
-    def check_server(self) -> None:
+    def check_server(self, *, failover: bool) -> None:
+        if failover and self.connection.info.server_version < 170000:
+            problem = f"failover=True needs PostgreSQL 17, but the server has {self.rows('SHOW server_version')[0][0]}"
+            raise UsageError(f"{problem}. Nothing was changed there", "Remove that option")
         if (level := self.rows("SHOW wal_level")[0][0]) != "logical":
             raise UsageError(f"wal_level is {level}", "Run ALTER SYSTEM SET wal_level = logical, and restart it")
 
@@ -167,9 +208,9 @@ class Catalog:
                 loaders[name] = watching_json(loaders[name], partial(self.report_json, table.name, name))
         return Relation(table.oid, table.name, loaders, table.key)
 
-    def is_in_the_way(self, connection: Any) -> bool:
-        """Whether somebody waits for a table that `connection` has locked."""
-        return bool(self.rows(IS_IN_THE_WAY, connection.info.backend_pid))
+    def is_in_the_way(self, pid: int) -> bool:
+        """Whether somebody waits for a table that the server process `pid` has locked."""
+        return bool(self.rows(IS_IN_THE_WAY, pid))
 
     def slot(self, name: str) -> int | None:
         """Where it stands, if it exists and has its log. A reader that has just ended gets a moment to release it."""
@@ -179,6 +220,9 @@ class Catalog:
                 return lsn_number(found[0][0] or "0/0") if found else None
             self.rows("SELECT pg_sleep(0.1)")
         raise UsageError(f"the slot {name} has another reader", "Stop that one, or choose another slot=")
+
+    def is_failover_slot(self, name: str) -> bool:
+        return bool(self.rows("SELECT 1 FROM pg_replication_slots WHERE slot_name = %s AND failover", name))
 
     def drop_if_lost(self, slot: str) -> None:
         """A slot that has exceeded max_slot_wal_keep_size stays, but can never be read again."""
@@ -207,5 +251,6 @@ class Catalog:
         if set(map(type, key)) != {bytes}:  # the table has got another key since
             return {}
         where = f"({listed(table.key)}) = {self.key_literal(table, key)}"
-        found = cells_of(self.connection.execute(f"SELECT {listed(present)} FROM {table.target} WHERE {where}"))
+        with self._settings():
+            found = cells_of(self.connection.execute(f"SELECT {listed(present)} FROM {table.target} WHERE {where}"))
         return {name: cell for row in found for name, cell in zip(present, row, strict=True) if cell is not None}

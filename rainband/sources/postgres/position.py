@@ -9,7 +9,7 @@ from rainband.sources.postgres.history import Mark, Timeline
 
 class KnownTable(NamedTuple):
     """`last` is the last key that was copied: () before the first, and None after the last. `key` has the name and
-    type of each of its columns. `entry` is the oid of the table's entry in the publication, if it has its own."""
+    type of each of its columns. `entry` is the oid of the entry that publishes it or its schema, if any."""
 
     name: str
     oid: int
@@ -22,7 +22,8 @@ class Position(NamedTuple):
     """`place` is an LSN and the number of a change. Releases before 0.2 stored nothing behind `host`.
 
     `columns` has the numbers of each table's columns, by its oid. They are stored like a table with the oid 0, which
-    the workers of 0.7.0 ignore in a rolling upgrade.
+    the workers of 0.7.0 ignore in a rolling upgrade. `updatable`, which is stored as that table's key, has the oids of
+    the tables in which no generated column has blocked updates.
     """
 
     place: tuple[int, int]
@@ -32,9 +33,10 @@ class Position(NamedTuple):
     publication: str = ""
     mark: Mark | None = None
     columns: tuple[tuple[int, tuple[tuple[str, int], ...]], ...] = ()
+    updatable: Any = ()
 
     def stored(self) -> tuple[Any, ...]:
-        tables = [*self.tables, KnownTable("", 0, self.columns)]
+        tables = [*self.tables, KnownTable("", 0, self.columns, self.updatable)]
         copied, rest = tuple([table[:3] for table in tables]), tuple([table[3:] for table in tables])
         timeline, mark = tuple(self.timeline or ()), tuple(self.mark or ())
         return (*self.place, copied, self.host, timeline, self.publication, mark, rest)
@@ -46,5 +48,7 @@ def position_of(stored: tuple[Any, ...]) -> Position:
         return Position((lsn, number), [KnownTable(*table) for table in copied], host)
     timeline, publication, mark, rest = more
     tables = [KnownTable(*table, *facts) for table, facts in zip(copied, rest, strict=True)]
-    columns = tables.pop().last if tables[-1].oid == 0 else ()
-    return Position((lsn, number), tables, host, Timeline(*timeline), publication, Mark(*mark), columns)
+    extra = tables.pop() if tables[-1].oid == 0 else KnownTable("", 0, ())
+    return Position(
+        (lsn, number), tables, host, Timeline(*timeline), publication, Mark(*mark), extra.last, extra.key or ()
+    )

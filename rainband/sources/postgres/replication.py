@@ -28,6 +28,10 @@ RELATION = ord("R")
 FORK = re.compile(rb"^(\d+)\t(\w+/\w+)", re.MULTILINE)  # a line of a history: a timeline, and where it ended
 
 
+class PublicationMissing(psycopg.OperationalError):
+    """The log has a change from a time when the publication did not exist. Version 18 skips it with a warning."""
+
+
 class Replication:
     """`safe` is the LSN to which the slot may advance."""
 
@@ -53,6 +57,10 @@ class Replication:
         """Returns where it begins. Like `snapshot`, it waits until all transactions that have written have ended."""
         command = f'CREATE_REPLICATION_SLOT "{name}" LOGICAL pgoutput NOEXPORT_SNAPSHOT'
         return lsn_number(self.connection.execute(command).fetchone()[1])
+
+    def enable_failover(self, slot: str) -> None:
+        """Let standbys synchronize the slot."""
+        self.connection.execute(f'ALTER_REPLICATION_SLOT "{slot}" (FAILOVER true)')
 
     @contextmanager
     def snapshot(self) -> Iterator[tuple[int, str]]:
@@ -119,5 +127,6 @@ def _error_of(result: Any) -> Exception:
     why = result.error_message.decode(errors="replace") or "it is shutting down"
     if 'publication "' in why and "in the change callback" in why:  # it is looked up as of the time of each change
         why += ". A slot cannot be read with a publication that was made after it: drop the slot, and start over"
+        return PublicationMissing(why)
     error: Exception = psycopg.OperationalError(why)
     return error

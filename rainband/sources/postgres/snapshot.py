@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from itertools import repeat
 
 from rainband.sources.capture.changes import SNAPSHOT, Cells, Change, Relation, Transaction
-from rainband.sources.postgres.catalog import Catalog, Table, cells_of, listed
+from rainband.sources.postgres.catalog import TRANSACTION_SETTINGS, Catalog, Table, cells_of, listed, server_pid
 
 ROWS_AT_ONCE = 10_000
 
@@ -26,6 +26,8 @@ class Snapshot:
         connection.execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
         if name:
             connection.execute(f"SET TRANSACTION SNAPSHOT '{name}'")
+        connection.execute(TRANSACTION_SETTINGS)  # behind a pooler, the session lacks them
+        self.pid = server_pid(connection)
         self.transaction = Transaction(lsn, catalog.rows("SELECT now()")[0][0].timestamp())
         self.relations: deque[Relation] = deque()
         self.estimated_rows = 0

@@ -234,8 +234,25 @@ def test_a_slot_that_is_older_than_its_publication(db):
     db.run("SELECT pg_create_logical_replication_slot('older', 'pgoutput')")
     db.add([(1, "a")])
     spout = PostgresChanges("notes", url=db.url, snapshot=False, slot="older")
-    with pytest.raises(ConnectionError, match="made after it"), reading(spout) as changes:
-        changes.take(1)
+    with reading(spout) as changes:
+        if int(db.run("SHOW server_version_num")[0][0]) >= 180000:
+            db.add([(2, "b")])
+            assert changes.take(1) == [("notes", {"id": 2, "text": "b"}, "insert")]
+        else:
+            with pytest.raises(ConnectionError, match="made after it"):
+                changes.take(1)
+    assert changes.count("gaps") == 1
+    assert "did not exist for a time" in str(changes.errors[0])
+
+
+def test_a_schema_that_is_published_again_is_a_gap(db):
+    db.run("CREATE PUBLICATION schema FOR TABLES IN SCHEMA public")
+    with reading(spout := PostgresChanges("notes", url=db.url, snapshot=False, publication="schema")) as first:
+        db.run("ALTER PUBLICATION schema DROP TABLES IN SCHEMA public")
+    db.run("ALTER PUBLICATION schema ADD TABLES IN SCHEMA public")
+    with reading(spout, first.reader.position) as second:
+        assert "was published again" in str(second.errors[0])
+    db.run("DROP PUBLICATION schema")
 
 
 def test_the_primary_key_gets_another_column(db):
@@ -374,7 +391,7 @@ def test_mistakes(db):
         (PostgresChanges("b", url=db.url, snapshot=False), "ALTER TABLE b0 REPLICA IDENTITY FULL"),
         (PostgresChanges("notes", url=nowhere), "Connection refused"),
         (PostgresChanges("notes", url=stranger), "password authentication failed"),
-        (PostgresChanges("typo", url=db.url), "there is no table typo"),
+        (PostgresChanges("typo", url=db.url.replace("@", f"@127.0.0.1:{free_port()},")), "there is no table typo"),
         (PostgresChanges("notes", url=db.url, outputs=["txt"]), "notes has no column 'txt'"),
         (PostgresChanges("copy", url=db.url), "copy has no key"),
         (SqlSpout("TABLE notes", url=nowhere, of=Note), "Connection refused"),

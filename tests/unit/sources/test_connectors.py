@@ -168,6 +168,9 @@ MISTAKES = {
     "refusals is 409": lambda: HttpSink("http://host", refusals=409),
     "timeout_s is '5'": lambda: HttpSink("http://host", timeout_s="5"),
     "unknown scheme postgress://": lambda: engine_of("SqlSink", "postgress://me:s3cret@host/shop"),
+    "its database URL": lambda: engine_of("SqlSink", "postgresql://me:s3cret@a:1,b:x/shop"),
+    "PostgresChanges cannot parse": lambda: PostgresChanges("a", url="postgresql://me:s3cret@a:1,::1/shop"),
+    "failover is 'no'": lambda: PostgresChanges("a", secret="s", failover="no"),
     "tls is True": lambda: RabbitSink("a", secret="s", tls=True),
     "needs a token": lambda: WebhookSpout(80, host="0.0.0.0", of=Note),
     "has no fields": lambda: RedisStreamSpout("a", secret="s"),
@@ -186,6 +189,30 @@ def test_mistakes_are_refused_at_once(why):
     with pytest.raises(UsageError, match=why) as refusal:
         MISTAKES[why]()
     assert "s3cret" not in str(refusal.value)
+
+
+@pytest.mark.parametrize(
+    ("rest", "host", "port"),
+    [
+        ("me:a,b@one:1,two:2/shop", "one,two", "1,2"),
+        ("[::1]:1,[fe80::2],three/shop?sslmode=require", "::1,fe80::2,three", "1,,"),
+        ("one,two?port=6432", "one,two", "6432,6432"),
+        ("/shop?host=one:1&host=two:2", "one,two", "1,2"),
+        ("me:a,b/c@one:1/shop", "one", 1),
+    ],
+)
+def test_of_several_hosts_only_a_sink_needs_the_primary(rest, host, port):
+    pytest.importorskip("psycopg")
+    for writes in False, True:
+        engine = engine_of("test", f"postgresql://{rest}", writes=writes)
+        _, options = engine.dialect.create_connect_args(engine.url)
+        assert (options["host"], options["port"]) == (host, port)
+        assert options.get("target_session_attrs") == ("read-write" if writes and "," in host else None)
+
+
+def test_a_spout_names_each_of_its_hosts():
+    spout = PostgresChanges("a", url="postgresql://me:s3cret@One:1,[::1]:2/shop")
+    assert spout.reads_from()["host"] == ["one", "[::1]"]
 
 
 def test_submit_states_the_guarantees():
