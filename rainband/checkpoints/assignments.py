@@ -12,6 +12,7 @@ from collections.abc import Collection, Iterator, Sequence
 from itertools import product
 from typing import NamedTuple
 
+from rainband.checkpoints.finals import find_changed_finals
 from rainband.checkpoints.mapping import StateMapping
 from rainband.checkpoints.pieces import head_of, only_records
 from rainband.records.checkpoints import IN_PIECES, Checkpoint, CheckpointPart, GroupAssignment, Inherited, Selection
@@ -38,6 +39,8 @@ def assignments_of(checkpoint: Checkpoint, plan: Plan, tasks: Collection[int]) -
     mapping = StateMapping(checkpoint, plan) if checkpoint.plan else None
     old = mapping.old if mapping else plan
     if has_other_code(checkpoint, plan) and any(part.has_class_keys for part in checkpoint.parts):
+        return None
+    if mapping and find_changed_finals(mapping):
         return None
     by_task: dict[int, list[GroupAssignment]] = {}
     for before in old.components.values():

@@ -47,6 +47,7 @@ class Scope:
         self._timers = timers
         self.clock = float("-inf")
         """The bolt's watermark."""
+        self._end_time = float("-inf")  # the event time that the input had reached, once it has ended
         self.callback = ""
         """The name of the user's callback that is about to run. Set it, so that outages are tracked per callback."""
         self.changed: set[tuple[object, object]] = set()

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from sys import float_info
 from typing import Any
 
 from rainband import InvalidTopology, Operator, Refused, State, StatefulBolt, Tuple
 from rainband.records.checkpoints import KEY_ORDER
 from rainband.streams.bolts import AsyncSteps, Steps
+from rainband.topology.finals import AT_END
 
-AT_END = float_info.max  # only the end of the input moves a watermark past this time
 TIMER = "quiet"
 
 

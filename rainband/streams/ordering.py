@@ -15,6 +15,7 @@ from rainband.streams.keyed import no_key, span_of
 from rainband.streams.stages import Stage, has_state, readers_of
 from rainband.streams.steps import Head, Read, Step, Write, unused
 from rainband.streams.traits import Order, Output
+from rainband.topology.finals import FINAL
 
 
 class Ordering:
@@ -107,7 +108,9 @@ def has_key_of(step: Step, head: Head) -> bool:
 
 
 def keeps_last_update(reader: Step) -> bool:
-    """Whether it is a sink that has the first field of a pair (key, value) as its key, and no other input."""
+    """Whether it is `final()`, or a sink that has the first field of a pair as its key, and no other input."""
+    if reader.method == FINAL:
+        return True
     if not isinstance(reader, Write) or not isinstance(reader.bolt, Sink) or len(reader.inputs) > 1:
         return False
     return tuple(reader.bolt.key) == (reader.fields or PAIR)[:1] and not reader.bolt.needs_replaced_rows()

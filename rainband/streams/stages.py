@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from rainband import StatefulBolt
 from rainband.streams.functions import name_of
 from rainband.streams.steps import Head, Parallelism, Read, Step, Write, unused
+from rainband.topology.finals import FINAL
 from rainband.topology.retry_policy import ERROR_LISTS
 
 NAME_LENGTH_MAX = 60
@@ -91,6 +92,7 @@ def stages_of(steps: Sequence[Step], addressed: Collection[str], components: Col
         if stage is None or (
             source.method != "branch"
             and step.key_from is None  # only the keyed bolt knows the key
+            and step.method != FINAL
             and (
                 stands_alone
                 or len(readers[source]) > 1

@@ -8,10 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from sys import float_info
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-from rainband.topology.declared import Declaration
-from rainband.topology.plan import Plan
+if TYPE_CHECKING:
+    from rainband.topology.declared import Declaration
+    from rainband.topology.plan import Plan
 
 FINAL: Final = "final"  # the method, an entry of the aggregate's layout, and the name of its timers
 AT_END: Final = float_info.max  # only the end of the input moves a watermark past this time

@@ -109,6 +109,8 @@ class EventTime:
             self.kept_tree = None
         if watermark != END:
             self.before_end = watermark
+        else:
+            self.state.scope._end_time = max(self.input_watermark, self.last_input)
         self.input_watermark = self.state.scope.clock = watermark
         if self.has_due:
             self.task.run_queue.mark_ready(self.task)

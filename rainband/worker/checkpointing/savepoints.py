@@ -30,6 +30,7 @@ from rainband.checkpoints.files import (
     WHOLE,
     SavedRows,
 )
+from rainband.checkpoints.finals import reset_final_timers
 from rainband.checkpoints.identity import names_in_key
 from rainband.checkpoints.losses import Losses, state_mismatch
 from rainband.checkpoints.mapping import Place, StateMapping, how_to_fix, key_width
@@ -87,6 +88,7 @@ def records_of(
             StateMapping(checkpoint, plan), keeps_groups=assignments_of(checkpoint, plan, ()) is not None
         )
         records = redistribution.convert(saved_records(checkpoint, read_needed, here, unneeded, directory), losses)
+        records = reset_final_timers(records, redistribution.mapping)
     else:
         records = (losses.sift(record, plan) for record in saved_records(checkpoint, read, here, (), directory))
     yield from only_complete(records, here) if checkpoint.has_pieces else records
