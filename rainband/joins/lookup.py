@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cached_property
 from math import inf
 from typing import Any
@@ -81,13 +81,30 @@ class LookupBolt(LatestJoinBolt):
     """The earlier name of `LatestJoinBolt`."""
 
 
+class NewestRows:
+    """Caches the time of a key's newest table row that waits, so that only the first deletion searches for it."""
+
+    def __init__(self, is_element: Callable[[Tuple], bool]) -> None:
+        self.is_element = is_element
+        self.times: dict[object, float] = {}
+
+    def find(self, key: object, waiting: Sequence[Tuple]) -> float:
+        if waiting and key not in self.times:
+            self.times[key] = next((tup.time for tup in reversed(waiting) if not self.is_element(tup)), -inf)
+        return self.times.get(key, -inf)
+
+    def note_waiting(self, key: object, tup: Tuple) -> None:
+        if key in self.times and not self.is_element(tup):
+            self.times[key] = max(tup.time, self.times[key])
+
+
 class AsofOperator(Operator):
     """Executes the tuples of a key in order of time. Unlike with `in_order`, the table comes first at equal times."""
 
     def __init__(self, bolt: Any) -> None:
         super().__init__(bolt)
         self.required_inputs = {"table": (bolt.table, "default") if isinstance(bolt.table, str) else bolt.table}
-        self.newest_rows: dict[object, float] = {}  # see `newest_row_at`
+        self.newest_rows = NewestRows(bolt._is_element)
 
     def problems(self) -> Iterable[str]:
         if not self.bolt_defines("match"):
@@ -104,26 +121,18 @@ class AsofOperator(Operator):
         bolt, scope, waiting = self.bolt, self.scope, self.waiting.read()
         is_row = not bolt._is_element(tup)
         if is_row and bolt._is_deletion(tup):  # it often has no time of its own, so it follows the rows before it
-            time = max(tup.time, bolt._row_at, self.newest_row_at(waiting))
+            time = max(tup.time, bolt._row_at, self.newest_rows.find(bolt.key, waiting))
             tup = Tuple.of(tup.values, tup.fields, tup.component, tup.stream, time)
         if tup.time >= scope.clock:
             position = bisect_right(waiting, self.order_of(tup), key=self.order_of)
             self.waiting.replace(position, position, [tup])
             scope.set_timer_before(tup.time, "next")
-            if is_row and self.newest_rows and bolt.key in self.newest_rows:
-                self.newest_rows[bolt.key] = max(tup.time, self.newest_rows[bolt.key])
+            if self.newest_rows.times:
+                self.newest_rows.note_waiting(bolt.key, tup)
         elif is_row and tup.time >= bolt._row_at:
             self.take(tup)  # it has missed some tuples, but the later ones must not get an older row
         else:
             scope.send_late(tup, f"the watermark is already at {scope.clock:.15g}")
-
-    def newest_row_at(self, waiting: Sequence[Tuple]) -> float:
-        """The time of the newest table row that waits. It is cached while tuples of the key wait."""
-        key = self.bolt.key
-        if waiting and key not in self.newest_rows:
-            times = (tup.time for tup in reversed(waiting) if not self.bolt._is_element(tup))
-            self.newest_rows[key] = next(times, -inf)
-        return self.newest_rows.get(key, -inf)
 
     def on_timer(self, at: float, name: Any) -> None:
         self.take(self.take_next())
@@ -140,8 +149,8 @@ class AsofOperator(Operator):
         self.waiting.replace(0, 1, [])
         if following:
             self.scope.set_timer(following[0].time, "next")
-        elif self.newest_rows:
-            self.newest_rows.pop(self.bolt.key, None)
+        elif self.newest_rows.times:
+            self.newest_rows.times.pop(self.bolt.key, None)
         tup: Tuple = first
         return tup
 
