@@ -28,6 +28,7 @@ COMPARISONS = {
     "everyday": "benchmarks.everyday.measure",
     "ordinary": "benchmarks.ordinary.measure",
     "patterns": "benchmarks.patterns",
+    "growth": "benchmarks.growth.measure",
     "spout-ack": "benchmarks.spout_ack",
     "embeddings": "benchmarks.embeddings",
     "enrich": "benchmarks.enrich.measure",
@@ -61,7 +62,7 @@ def main(argv: Sequence[str]) -> int:
             sizes = {name: size for name in SIZES if (size := getattr(given, name)) is not None}
             if given.name == "peers":
                 sizes["acking"] = given.acking
-            if given.name in ("stores", "lone-row", "failover", "ordinary", "kafka-backlog"):
+            if given.name in ("stores", "lone-row", "failover", "ordinary", "kafka-backlog", "growth"):
                 sizes["only"] = given.only
             if given.name in ("steady", "steady-setups", "peers"):
                 sizes |= {"only": given.only, "seconds": given.seconds}
@@ -103,5 +104,5 @@ def flags() -> argparse.ArgumentParser:
     parser.add_argument("--rounds", type=int, default=5, help="all, and comparisons: how often each runs")
     parser.add_argument("--keys", type=int, help="large-state, moving-state: how many keys")
     parser.add_argument("--budget-mb", type=int, help="the same: topology.state.memory.mb")
-    parser.add_argument("--rows", type=int, help="kafka-backlog: how many rows")
+    parser.add_argument("--rows", type=int, help="kafka-backlog, growth: how many rows")
     return parser
