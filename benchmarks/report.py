@@ -51,6 +51,7 @@ RUN = {
     "pauses": "pauses",
     "writes": "state-writes",
     "patterns": "patterns",
+    "growth": "growth",
     "acks": "spout-ack",
     "ageing": "ageing",
     **{store: f"stores --only {store}" for store in stores.names()},

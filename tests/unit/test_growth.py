@@ -178,6 +178,7 @@ class Deleting(AsofJoinBolt):
         SEEN.append(row)
 
 
+@pytest.mark.slow
 def test_a_deletion_does_not_scan_the_tuples_that_wait_in_a_bolt():
     def job(size):
         SEEN.clear()
