@@ -431,6 +431,7 @@ class LocalRunning(Running):
         def find(engine: Engine) -> dict[str, Any]:
             found: dict[str, Any] = {}
             for _, worker in engine.workers(topology_id):
+                worker.state_answers.hide_expired_state()
                 found |= find_state(worker.wiring.stateful.values(), component, key)
             return found
 

@@ -19,6 +19,8 @@ from rainband.worker.bolts.transactional import TransactionProcessor
 from rainband.worker.spouts.task import SpoutTask
 from rainband.worker.wiring import Wiring
 
+SKEWED_TICK_S = 0.125
+
 
 def find_clocked_spouts(plan: Plan, bolts: dict[str, BoltProgress], is_virtual: bool) -> dict[str, float]:
     """Return the spouts that follow the wall clock, with their delays. None shares a bolt with any other spout."""
@@ -52,7 +54,7 @@ class WallClock:
         self.watermarks = {name: bolt for name, bolt in clocked.items() if name not in self.untimed}
         self.spouts = {spout: delays_s[spout] for bolt in self.watermarks.values() for spout in bolt.spouts}
         self.trails_s = {name: self._find_trail_s(bolt) for name, bolt in self.watermarks.items()}
-        self.tick = BEGINNING
+        self.tick_at = BEGINNING
         self.wanted = BEGINNING  # the latest time that a task in any worker has asked for, or the last tick
         self.due_at = END  # when the next step is needed, in monotonic time
 
@@ -64,10 +66,7 @@ class WallClock:
     def step(self, awaited: Iterable[tuple[str, float]], now: float) -> None:
         """Ask for the `awaited` watermarks whose time has come, and let the spouts here answer all such requests."""
         wall = self.wiring.wall()
-        tick = wall // TICK_S * TICK_S
-        is_tick = tick != self.tick
-        self.tick = tick
-        next_at = tick + TICK_S
+        next_at = END
         for name, watermark in awaited:
             if name in self.watermarks:
                 due = watermark + self.trails_s[name] + ROUNDING_S
@@ -75,9 +74,12 @@ class WallClock:
                     next_at = min(next_at, due)
                 elif due > self.watermarks[name].wanted:
                     self.exchange.want(name, due)
-        self.wanted = max([tick, *[bolt.wanted for bolt in self.watermarks.values()]])
-        if self.wanted >= wall:  # the clock of another host is ahead
-            next_at = min(next_at, self.wanted)
+        self.wanted = max([wall // TICK_S * TICK_S, *[bolt.wanted for bolt in self.watermarks.values()]])
+        # Only the latest request is known. If it comes from a host whose clock is ahead, it may hide earlier ones.
+        tick_s = SKEWED_TICK_S if self.wanted > wall else TICK_S
+        is_tick = not self.tick_at - tick_s <= wall < self.tick_at
+        self.tick_at = (wall // tick_s + 1) * tick_s
+        next_at = min(next_at, self.tick_at, self.wanted if self.wanted > wall else END)
         self.due_at = now + (next_at - wall) + ROUNDING_S
         for spout in self.wiring.local_spouts.values():
             if spout.component in self.spouts and spout.opened:
@@ -88,7 +90,7 @@ class WallClock:
         emitter = spout.emitter
         clock, progress = emitter.emit_clock, emitter.progress
         delay_s = self.spouts[emitter.component]
-        is_asked = is_tick or progress.watermark + delay_s <= self.wanted < wall
+        is_asked = is_tick or progress.watermark + delay_s < self.wanted <= wall
         if emitter.event_time is not None:
             # SQL dates its rows before it emits them, so only between calls are all such rows in unread partitions.
             if is_asked and not spout.is_reading:
