@@ -34,9 +34,9 @@ CODES: Final[dict[type, int]] = {date: DATE, UUID: UUID_BYTES, Decimal: DECIMAL}
 EXTENSIONS_SINCE: Final = (0, 8)
 
 
-def allows_extensions(release: str) -> bool:
+def allows_extensions(release: str, since: tuple[int, int] = EXTENSIONS_SINCE) -> bool:
     """Whether all workers of a topology that this release has submitted read extensions. None has an older release."""
-    return tuple(map(int, re.findall(r"\d+", release))) >= EXTENSIONS_SINCE
+    return tuple(map(int, re.findall(r"\d+", release))) >= since
 
 
 def code_of(value: object) -> int:

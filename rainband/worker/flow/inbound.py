@@ -13,6 +13,7 @@ from rainband.acker.tree import Tree, TreeGroup
 from rainband.errors import EmitRefused, RainbandError, ValueRefused, WireError
 from rainband.messaging.packing import RECENT_TEXTS, unpack_rows
 from rainband.messaging.values import decode_apart, decode_rows
+from rainband.messaging.wrapped_rows import read_template
 from rainband.topology.tuples import Source, Tuple, make_tuple
 from rainband.worker.flow.edge_ids import EdgeIdGenerator
 from rainband.worker.flow.outbox import Outbox
@@ -154,7 +155,12 @@ class Inbound:
         """The `count` rows of the stream `number`, and by position the errors of those that cannot be read."""
         width = self.width_of(number)
         unread: dict[int, ValueRefused] = {}
-        if packed:
+        if packed and data:
+            template = read_template(decode_rows(data), width)
+            rows = unpack_rows(packed, i64(count), i64(width) + template.width, self.recent_texts)
+            if rows is not None:
+                rows = [template.restore(row) for row in rows]
+        elif packed:
             rows = unpack_rows(packed, i64(count), i64(width), self.recent_texts)
         else:
             try:

@@ -53,7 +53,8 @@ class Outbound:
         for batch in outbox.take_batches():
             self.sent += len(batch.targets)
             if batch.is_plain:
-                self.send_message(batch, 0, len(batch.targets), [], link)
+                pieces: list[Buffer] = [] if batch.template is None else [encode_rows([batch.template.as_row()])]
+                self.send_message(batch, 0, len(batch.targets), pieces, link)
             else:
                 self.send_range(batch, 0, len(batch.rows), link)
 
@@ -99,7 +100,7 @@ class Outbound:
         self.send_message(batch, start, end, pieces, link)
 
     def send_message(self, batch: TupleBatch, start: int, end: int, pieces: list[Buffer], link: Link) -> None:
-        """Send the tuples between two positions, and release their trees. `pieces` are the rows that are not plain."""
+        """Send the tuples between two positions, and release their trees. `pieces` go into `other rows`."""
         columns = TreeColumns()
         if batch.tracked:
             first = batch.anchors[start]

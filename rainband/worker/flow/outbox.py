@@ -19,6 +19,7 @@ from mypy_extensions import i64
 
 from rainband.acker.tree import Tree
 from rainband.messaging.packing import ROW_BYTES_MAX, pack_row
+from rainband.messaging.wrapped_rows import Template, template_of
 from rainband.topology.tuples import Source
 from rainband.worker.flow.run_queue import RunQueue
 from rainband.worker.flow.wire import ASK, REPORT_BYTES, IdBuffer
@@ -37,6 +38,7 @@ class TupleBatch:
 
     A batch that `is_plain` has its rows in the first `packed_size` bytes of `packed`, so that the emitted values can be
     freed while the processor's cache still has them. Any other batch keeps its `rows` until it is sent.
+    With a `template`, the packed rows are in their flat form.
     `sources` and `starts` list the emitting tasks, each with the position of its first tuple.
     """
 
@@ -44,6 +46,7 @@ class TupleBatch:
         self.stream_number = number
         self.credited = credited
         self.is_plain = True
+        self.template: Template | None = None
         self.packed = bytearray()
         self.packed_size: i64 = 0
         self.rows: list[tuple[object, ...]] = []
@@ -69,7 +72,7 @@ class Outbox:
     `link_is_full`: too many bytes are in transit to that worker, so tuples wait in the overflow of their targets.
     `under_way` is how many tuples may be in transit. A good frame has at most a quarter of them, so that neither worker
     waits for the other, and never more than HOLD_ROWS. No packed row is larger than `value_bytes_max`, so its values
-    need no check of their size. For `extends`, see `pack_row`.
+    need no check of their size. For `extends`, see `pack_row`. `flattens`: the peer reads batches with a template.
     """
 
     def __init__(
@@ -80,10 +83,12 @@ class Outbox:
         *,
         value_bytes_max: int = ROW_BYTES_MAX,
         extends: bool = True,
+        flattens: bool = True,
     ) -> None:
         self.address = address
         self.row_bytes_max: i64 = min(ROW_BYTES_MAX, value_bytes_max)
         self.extends = extends
+        self.flattens = flattens
         self.run_queue = run_queue
         self.good_frame_rows: i64 = max(1, min(HOLD_ROWS, under_way // HOLD_SHARE))
         self.batches: list[TupleBatch] = []
@@ -120,11 +125,10 @@ class Outbox:
         batch = self.last_batch
         if batch is None or source is not self.last_source or batch.credited is not credited or batch.is_full:
             batch = self.batch_for(source, credited)
-        if batch.is_plain:
-            end = pack_row(batch.packed, batch.packed_size, row, self.row_bytes_max, self.extends)
-            if end >= 0:
-                batch.packed_size = end
-            else:
+        if batch.is_plain and not self.pack(batch, row):
+            if self.flattens and not batch.targets:
+                batch.template = template_of(row)
+            if batch.targets or batch.template is None or not self.pack(batch, row):
                 batch = self.batch_of_objects(batch, source)
         if not batch.is_plain:
             batch.rows.append(row)
@@ -134,6 +138,14 @@ class Outbox:
             anchor.count += 1
             batch.tracked = True
         self.rows += 1
+
+    def pack(self, batch: TupleBatch, row: tuple[object, ...]) -> bool:
+        """Write a row into a plain batch. Returns False if it does not belong there."""
+        flat = row if batch.template is None else batch.template.flatten(row)
+        end = -1 if flat is None else pack_row(batch.packed, batch.packed_size, flat, self.row_bytes_max, self.extends)
+        if end >= 0:
+            batch.packed_size = end
+        return end >= 0
 
     def add_bytes(self, size: i64) -> None:
         """Count the size of the last tuple, which is large."""
