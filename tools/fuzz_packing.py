@@ -1,8 +1,9 @@
-"""Feeds damaged rows to the C decoder of rainband/messaging/packing.h, under AddressSanitizer and UBSan. Needs GCC.
+"""Runs `packing.h` on damaged rows and `cells.h` on odd sums, under AddressSanitizer and UBSan. Needs GCC.
 
     .venv/bin/python tools/fuzz_packing.py [INPUTS] [SEED]
 
 Whatever the C decoder accepts, the Python one must read in the same way, and both must write it in the same way.
+The sums must be equal in C and in Python.
 """
 
 import os
@@ -17,13 +18,15 @@ from uuid import UUID
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "tests"))
 
-from kit.twins import compiled_twins
+from kit.twins import compiled_twins, exercise_cells
 from rainband.messaging import packing
+from rainband.worker.flow import cells
 
 SCALARS = (None, True, 0, -33, 300, -(1 << 63), 1 << 40, 0.5, "", "word", "é" * 20, "x" * 300, b"\x00", b"y" * 256)
 MOMENTS = (date(2024, 2, 29), datetime.max, datetime(2026, 3, 1, 12, 5, 59, 70_000, UTC))
 DECIMALS = tuple(map(Decimal, ("1", "1.50", "-1E+300", "sNaN12", "1" * 16, "9" * 300)))
 VALUES = (*SCALARS, *MOMENTS, *DECIMALS, UUID(int=0), UUID(int=(1 << 128) - 2))
+SANITIZERS = ("-g", "-O1", "-fsanitize=address,undefined", "-fno-sanitize-recover=all")
 
 
 def random_value(random: Random, depth: int) -> object:
@@ -42,11 +45,11 @@ def damaged(data: bytes, random: Random) -> bytes:
     return data
 
 
-def fuzz(inputs: int, seed: int) -> None:
+def fuzz_rows(inputs: int, seed: int) -> None:
     random, accepted = Random(seed), 0
     recent: list[object] = [None] * packing.RECENT_TEXTS
     with tempfile.TemporaryDirectory() as directory:
-        twins = compiled_twins(directory, "-g", "-O1", "-fsanitize=address,undefined", "-fno-sanitize-recover=all")
+        twins = compiled_twins(packing, directory, *SANITIZERS)
     for number in range(inputs):
         if number % 50 == 0:
             width, count = random.randint(0, 3), random.randint(1, 2)
@@ -66,9 +69,21 @@ def fuzz(inputs: int, seed: int) -> None:
     print(f"{inputs:,} inputs, {accepted:,} of them accepted, no fault")
 
 
+def fuzz_cells(buffers: int, seed: int) -> None:
+    with tempfile.TemporaryDirectory() as directory:
+        twins = compiled_twins(cells, directory, *SANITIZERS)
+    for number in range(buffers):
+        name = f"{seed} {number}"
+        assert exercise_cells(twins, name) == exercise_cells(cells, name), name
+    print(f"{buffers:,} buffers of cells, no fault")
+
+
 if __name__ == "__main__":
     if "ASAN_OPTIONS" not in os.environ:  # the sanitizer must be loaded first, and must see each allocation
         library = subprocess.check_output(["cc", "-print-file-name=libasan.so"], text=True).strip()
         added = {"LD_PRELOAD": library, "ASAN_OPTIONS": "detect_leaks=0", "PYTHONMALLOC": "malloc"}
         os.execve(sys.executable, [sys.executable, *sys.argv], os.environ | added)
-    fuzz(int(sys.argv[1]) if sys.argv[1:] else 1_000_000, int(sys.argv[2]) if sys.argv[2:] else 1)
+    inputs = int(sys.argv[1]) if sys.argv[1:] else 1_000_000
+    seed = int(sys.argv[2]) if sys.argv[2:] else 1
+    fuzz_rows(inputs, seed)
+    fuzz_cells(inputs // 200, seed)

@@ -59,7 +59,7 @@ ODD_EXTENDED = [
 @pytest.fixture(scope="module")
 def c_twins(tmp_path_factory):
     needs.program("cc")
-    return compiled_twins(tmp_path_factory.mktemp("twins"))
+    return compiled_twins(packing, tmp_path_factory.mktemp("twins"))
 
 
 @pytest.fixture(params=["Python", "C"])
