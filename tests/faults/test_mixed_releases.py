@@ -13,7 +13,8 @@ import pytest
 from kit.chaos import QUICK, Arena, wait
 from rainband import __version__
 
-PREVIOUS = "c691ba70"  # 0.8.0
+PREVIOUS = "0991510e"
+PREVIOUS_VERSION = "0.9.0"
 KEYS = 16
 JOB = """
 from rainband import Tumbling
@@ -67,7 +68,7 @@ def test_windows_stay_exact_on_four_workers_of_two_releases(tmp_path, previous):
 
     def await_releases(*releases):
         def have_started(now):
-            return now.workers_running == 4 and sorted(worker.release for worker in now.workers) == list(releases)
+            return now.workers_running == 4 and sorted(worker.release for worker in now.workers) == sorted(releases)
 
         return [finding.kind for finding in running.wait_until(have_started, 120).health.findings]
 
@@ -84,7 +85,7 @@ def test_windows_stay_exact_on_four_workers_of_two_releases(tmp_path, previous):
         # The last is the hub of the watermarks, so that each release has that role once.
         for upgraded, pid in enumerate([workers[0], workers[-1]], start=1):
             os.kill(pid, signal.SIGKILL)
-            assert "mixed_releases" in await_releases(*[""] * (4 - upgraded), *[__version__] * upgraded)
+            assert "mixed_releases" in await_releases(*[PREVIOUS_VERSION] * (4 - upgraded), *[__version__] * upgraded)
             close_window()
 
         submit([], "--name", "job", "--replace")
