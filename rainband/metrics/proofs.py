@@ -18,6 +18,8 @@ from functools import partial
 from rainband.legacy_texts import is_held_by_partition
 from rainband.metrics.diagnosis import HELD_BACK, full_places, listed
 from rainband.metrics.standstill import (
+    BEHIND_TRANSACTION,
+    STILL_S,
     clock_of,
     explanation,
     is_on_waiting_cycle,
@@ -140,6 +142,9 @@ def of_event_time(now: Statistics, lately: Lately, terms: Terms) -> Iterator[Fin
             yield degraded("standstill", explanation(components, name), "", live_table(components, origin) or origin)
             return
         spouts = {one for one in components if components[one].kind == "spout" and name in terms.of(one).below}
+        if (finding := find_open_transaction(now, name, spouts)) is not None:
+            yield finding
+            return
         if (spout := undated(now, spouts)) is not None and clock_of(components, name).clock is None:
             text = (
                 f"Windows in `{name}` are not closing: `{spout}` has emitted rows, but none has advanced its watermark."
@@ -153,6 +158,20 @@ def of_event_time(now: Statistics, lately: Lately, terms: Terms) -> Iterator[Fin
             hint = see("errors", now.name, origin, advice=cure) if components[origin].errors else None
             yield degraded("standstill", explanation(components, name), hint or cure, origin)
             return
+
+
+def find_open_transaction(now: Statistics, name: str, spouts: set[str]) -> Finding | None:
+    """Name a partition of `spouts` whose open transaction has made a result of the bolt `name` overdue."""
+    clock = clock_of(now.components, name)
+    if clock.clock is not None and clock.still_s < STILL_S + until_due_s(now, name, clock.clock):
+        return None
+    for task in now.tasks:
+        held = task.event_clock
+        if task.component in spouts and held and held.still_s >= STILL_S and held.held_by.endswith(BEHIND_TRANSACTION):
+            text = f"Windows in `{name}` are not closing: `{task.component}` is waiting for {held.held_by}."
+            cure = "Have its producer commit or abort it, or wait for that producer's transaction.timeout.ms."
+            return degraded("standstill", f"{text} No rows are lost.", cure, task.component)
+    return None
 
 
 def undated(now: Statistics, spouts: set[str]) -> str | None:
@@ -172,9 +191,14 @@ def is_late(now: Statistics, name: str, origin: str) -> bool:
     clock, at_origin = clock_of(now.components, name), clock_of(now.components, origin).clock
     if clock.clock is None or at_origin is None or at_origin % MINUTE_S:
         return clock.still_s >= LATELY_S
+    return clock.still_s >= LATELY_S + until_due_s(now, name, clock.clock)
+
+
+def until_due_s(now: Statistics, name: str, watermark: float) -> float:
+    """How far the watermark of a bolt must advance until one of its tasks has work."""
     clocks = [task.event_clock for task in now.tasks if task.component == name and task.event_clock is not None]
     due = min([one.due for one in clocks if one.due is not None], default=float("inf"))
-    return clock.still_s >= LATELY_S + max(0.0, due - clock.clock)
+    return max(0.0, due - watermark)
 
 
 def rows(count: int) -> str:

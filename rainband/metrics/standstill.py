@@ -11,6 +11,7 @@ from rainband.records.heartbeats import EventClock
 from rainband.records.statistics import ComponentStatistics
 
 STILL_S = 10.0
+BEHIND_TRANSACTION = ", which is behind an open transaction"  # the end of a spout's `held_by`
 
 
 def standstill(components: Mapping[str, ComponentStatistics]) -> str:

@@ -118,6 +118,12 @@ class Feed(Protocol):
     def forget(self, partition: str) -> None:
         """Stop the watermark from waiting for a partition that has ended."""
 
+    def await_hidden(self, partitions: dict[str, bool]) -> None:
+        """Keep these partitions from counting as idle, because they have rows that their server has not handed out.
+
+        Each says whether an open transaction is the reason. Unlike unread rows, these do not delay a join's table.
+        """
+
     def is_ahead(self, partition: str) -> bool:
         """Whether a partition is so far ahead in event time that it should not be read now."""
 

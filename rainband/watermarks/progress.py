@@ -94,6 +94,7 @@ class SpoutProgress:
         self.last_ahead = BEGINNING
         self.look_at = 0.0
         self.unread = unread
+        self.hidden: dict[str, bool] = {}  # see `await_hidden`
         self.partitions: dict[str, tuple[float, float]] = {}  # highest time, and when it was emitted
         self.by_watermark: list[tuple[float, str]] = []  # a heap of them, with times that may be out of date
         self.awaited: set[object] = set()  # message ids of lost rows
@@ -146,6 +147,10 @@ class SpoutProgress:
         self.marked_leads.pop(partition, None)
         self.ended_at = max(self.ended_at, watermark)
         self.watermark = max(self.watermark, self._behind(self.emitted_at))
+
+    def await_hidden(self, partitions: dict[str, bool]) -> None:
+        """These partitions have rows that cannot be read yet, so they are not silent. See `Feed.await_hidden`."""
+        self.hidden = partitions
 
     def await_partitions(self, now: float) -> None:
         """None of the partitions counts as silent yet, because they may have got rows while nobody read them."""
@@ -280,7 +285,7 @@ class SpoutProgress:
             watermark, at = self.partitions[name]
             if watermark != listed_watermark:
                 heapreplace(heap, (watermark, name))
-            elif watermark != END and (now - at < self.idle_s or name in self.unread_now()):
+            elif watermark != END and (now - at < self.idle_s or name in self.hidden or name in self.unread_now()):
                 return watermark
             else:
                 break
@@ -293,7 +298,7 @@ class SpoutProgress:
         for name, (watermark, at) in self.partitions.items():
             if watermark >= behind:
                 continue
-            if now - at >= self.idle_s:
+            if now - at >= self.idle_s and name not in self.hidden:
                 if unread is None:
                     unread = self.unread_now()
                 if name not in unread:
@@ -307,7 +312,7 @@ class SpoutProgress:
         counting = {
             name: watermark
             for name, (watermark, at) in self.partitions.items()
-            if now - at < self.idle_s or name in unread
+            if now - at < self.idle_s or name in unread or name in self.hidden
         }
         return min(counting, key=lambda name: counting[name], default="")
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping
 from itertools import compress, groupby
+from math import inf
 from operator import attrgetter, not_
 from typing import Any, NamedTuple
 
@@ -21,6 +22,7 @@ from rainband.sources.kafka.watching import TIMEOUT_S, End, Extent, Subscription
 
 TAKEN_MIN, TAKEN_MAX = 1024, 16_384
 FEW = 256
+HIDDEN_S = 0.2  # between two looks for messages behind open transactions
 # librdkafka tells only in the text of its error that a partition has lost messages, and where the rest ends.
 TRUNCATION = "log truncation detected"
 COMMON_END = re.compile(TRUNCATION + r" at .* broker end offset is (\d+)")
@@ -63,6 +65,8 @@ class KafkaSource(Source):
         self.is_bounded = False
         self.renewals = 0  # of the watcher's clients, when the present consumer was created
         self.login_error = ""
+        self.hidden: dict[str, bool] = {}  # what the engine was last told
+        self.hidden_at = -inf
 
     def reads_from(self) -> dict[str, str | list[str]]:
         servers = str(self.settings.get("bootstrap.servers") or "").lower().replace(",", " ").split()
@@ -127,10 +131,38 @@ class KafkaSource(Source):
             # Until the end has passed, the topics can gain partitions, so they are listed like any others.
             self.ends = True
             self.stops = watcher.stops | self.stops
+            self._report_hidden({})  # a partition ends before an open transaction
             for reader in self.readers.values():
                 reader.on_news(reader.name)
             return list(self.stops)
+        if not self.ends and self.context.now() >= self.hidden_at + HIDDEN_S:
+            self.hidden_at = self.context.now()
+            self.waiter.call_soon(self._note_written)
+            self._report_hidden(self._find_hidden())
         return names
+
+    def _note_written(self) -> None:
+        """The answer to each fetch has the partition's true end, so this costs no request."""
+        for reader in list(self.readers.values()):  # this may run on the waiter's thread
+            if reader.is_assigned:
+                reader.written = self.consumer.get_watermark_offsets(reader.topic_partition, cached=True)[1]
+
+    def _find_hidden(self) -> dict[str, bool]:
+        """The partitions with messages beyond their position, and whether all of those are behind an open transaction.
+
+        When that ends, its partition stays listed until the messages have arrived, or they could be late after all.
+        """
+        hidden = {}
+        extents = self.watcher.extents
+        for name, reader in self.readers.items():
+            if reader.written > max(0, reader.at.offset) and name in extents:
+                hidden[name] = reader.at.offset >= extents[name].high
+        return hidden
+
+    def _report_hidden(self, hidden: dict[str, bool]) -> None:
+        if hidden != self.hidden and self.context.feed is not None:
+            self.hidden = hidden
+            self.context.feed.await_hidden(hidden)
 
     def check_cluster(self) -> str:
         """The id of the cluster. Raises UsageError if it is another one, whose offsets mean something else."""
@@ -231,9 +263,11 @@ class KafkaReader(Reader):
     def __init__(self, source: KafkaSource, name: str, position: Position) -> None:
         self.source = source
         self.name = name
+        self.topic_partition = source.kafka.TopicPartition(*topic_and_number(name))
         self.at = position
         self.messages: list[Any] = []
         self.end: int | None = None
+        self.written = 0  # the end of the partition, including open transactions
         self.error: Exception | None = None
         self.is_assigned = False
         self.asked_at = -1
@@ -334,7 +368,7 @@ class KafkaReader(Reader):
         if self.is_assigned:
             self.is_assigned = False
             self.source.waiter.forget(*topic_and_number(self.name))
-            self.source.consumer.incremental_unassign([self.source.kafka.TopicPartition(*topic_and_number(self.name))])
+            self.source.consumer.incremental_unassign([self.topic_partition])
 
     def receive(self, messages: list[Any]) -> None:
         """Take messages, and the events that Kafka returns among them."""

@@ -22,6 +22,7 @@ class Waiter:
         self.wake = wake
         self.arrived: Any = None
         self.is_waiting = False
+        self._errand: Callable[[], None] | None = None
         self._is_polling = threading.Lock()
         self._orders: queue.SimpleQueue[bool] = queue.SimpleQueue()
         self._thread: threading.Thread | None = None
@@ -49,6 +50,13 @@ class Waiter:
         messages: list[Any] = self.consumer.consume(limit, 0)
         self.arrived = None
         return messages if first is None else [first, *messages]
+
+    def call_soon(self, function: Callable[[], None]) -> None:
+        """Call a function that uses the consumer: at once, or between two polls unless the wait ends before."""
+        if self.is_waiting:
+            self._errand = function
+        else:
+            function()
 
     def stop(self) -> None:
         """Give the consumer back to the caller's thread."""
@@ -78,6 +86,9 @@ class Waiter:
             if not self.is_waiting:
                 return False
             try:
+                if (errand := self._errand) is not None:
+                    self._errand = None
+                    errand()
                 arrived = self.consumer.poll(POLL_S)
             except Exception as error:
                 arrived = error

@@ -155,6 +155,9 @@ class SpoutFeed:
     def forget(self, partition: str) -> None:
         self.task.on_loop(lambda: self.spout.emitter.progress.forget(partition))
 
+    def await_hidden(self, partitions: dict[str, bool]) -> None:
+        self.task.on_loop(lambda: self.spout.emitter.progress.await_hidden(partitions))
+
     def is_ahead(self, partition: str) -> bool:
         return self.spout.emitter.progress.is_ahead(partition)
 

@@ -26,8 +26,9 @@ def message(partition, offset):
 @pytest.fixture
 def job(monkeypatch):
     """A spout that has caught up. `arrive` gives messages to its consumer, and `reads` names what it reads."""
-    fetches, reads = [], []
+    fetches, reads, written = [], [], {}
     consumer = SimpleNamespace(consume=lambda limit, timeout: fetches.pop() if fetches else [])
+    consumer.get_watermark_offsets = lambda at, cached: (0, written.get(at.partition, kafka.OFFSET_INVALID))
     extents = {f"in-{number}": Extent(0, 0, "first") for number in range(PARTITIONS)}
     watcher = SimpleNamespace(errors=[], extents=extents, looks=1, problem="", cluster="", starts={})
     watcher.ident, watcher.stopped = 1, Event()
@@ -48,7 +49,15 @@ def job(monkeypatch):
         arrive(*[event(number, 0) for number in range(PARTITIONS)])
         reads.clear()
         (spout,) = cluster.do(lambda engine: engine.running_workers()[0].wiring.local_spouts.values())
-        yield SimpleNamespace(arrive=arrive, reads=reads, running=running, watcher=watcher, spout=spout.instance)
+        yield SimpleNamespace(
+            arrive=arrive,
+            reads=reads,
+            running=running,
+            watcher=watcher,
+            spout=spout.instance,
+            written=written,
+            progress=spout.runner.emitter.progress,
+        )
 
 
 def test_only_partitions_with_messages_are_read_and_one_that_fetches(job):
@@ -78,6 +87,19 @@ def test_messages_behind_an_error_of_their_partition_are_not_read(job):
     job.arrive(message(7, 0), event(7, 1), message(3, 0), error, message(3, 1), message(7, 1))
     assert job.running.statistics().emitted == 3
     assert job.spout.position()["in-7"] == 1
+
+
+def test_a_partition_is_hidden_from_the_start_of_a_transaction_until_its_messages_are_read(job):
+    job.written[7] = 2
+    job.arrive()
+    assert job.progress.hidden == {"in-7": True}
+    assert not job.spout.unread()  # so a join's table has caught up
+    job.watcher.extents["in-7"] = Extent(0, 2, "first")
+    job.arrive()
+    assert job.progress.hidden == {"in-7": False}
+    job.arrive(message(7, 0), event(7, 2))
+    job.arrive()
+    assert not job.progress.hidden
 
 
 def test_an_outage_holds_event_time_for_all_partitions(job):
