@@ -1,6 +1,7 @@
 """Prometheus's own tool evaluates the alerts on made-up series."""
 
 import json
+import re
 import subprocess
 from pathlib import Path
 
@@ -29,7 +30,21 @@ def disk(free):
     return {f"rainband_disk_free_bytes{DISK}": free, f"rainband_disk_size_bytes{DISK}": "1000x60"}
 
 
+def counted(name, values, uptime="50+60x60"):
+    return WELL | {f"rainband_topology_{name}_total{SHOP}": values, f"rainband_topology_uptime_seconds{SHOP}": uptime}
+
+
 CASES = {
+    "rows are dead-lettered": (counted("dead_letters", "0x35 3x25"), "RainbandRowsGivenUp"),
+    "dead letters before the first scrape": (
+        counted("dead_letters", "_x35 9x9", "_x35 50+60x9"),
+        "RainbandRowsGivenUp",
+    ),
+    "late rows before the first scrape": (counted("late", "_x35 9x9", "_x35 50+60x9"), "RainbandLateRows"),
+    "lost rows before the first scrape": (counted("lost", "_x35 9x9", "_x35 50+60x9"), "RainbandRowsLost"),
+    "those rows are old": (counted("lost", "_x25 9x35", "_x25 50+60x35"), None),
+    "a new Prometheus finds old rows": (counted("lost", "_x35 9x9", "_x35 9000+60x9"), None),
+    "a deploy keeps old rows": (counted("lost", "9x60", "9000+60x35 50+60x9"), None),
     "all is well": (WELL | checkpoints("1x60", 5) | disk("300x60"), None),
     "the page is down": (OTHER_CLUSTER | {SLOTS: GONE, UP: "1x20 0x40"}, "RainbandNoNimbus"),
     "its pod has vanished": (OTHER_CLUSTER | {SLOTS: GONE, UP: GONE}, "RainbandNoNimbus"),
@@ -59,6 +74,23 @@ def test_each_trouble_fires_one_alert_whatever_the_job_is_called(tmp_path):
         }
         for name, (series, alert) in CASES.items()
     ]
+    check_with_promtool(tests, tmp_path)
+
+
+def test_each_panel_has_a_value_when_prometheus_scrapes_once_a_minute(tmp_path):
+    panels = json.loads((MONITORING / "grafana.json").read_text())["panels"]
+    queries = [target["expr"].replace("$topology", "shop") for panel in panels for target in panel["targets"]]
+    names = {name for query in queries for name in re.findall(r"rainband_\w+", query)}
+    has_value = {"eval_time": "10m30s", "exp_samples": [{"labels": "{}", "value": 1}]}
+    test = {
+        "interval": "1m",
+        "input_series": [{"series": name + SHOP, "values": "0+600x20"} for name in names],
+        "promql_expr_test": [{"expr": f"count({query})", **has_value} for query in queries],
+    }
+    check_with_promtool([test], tmp_path)
+
+
+def check_with_promtool(tests, tmp_path):
     (tmp_path / "tests.yml").write_text(json.dumps({"rule_files": [str(MONITORING / "alerts.yml")], "tests": tests}))
     command = [needs.program("promtool"), "test", "rules", tmp_path / "tests.yml"]
     done = subprocess.run(command, capture_output=True, text=True, timeout=120)

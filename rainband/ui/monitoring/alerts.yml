@@ -27,17 +27,33 @@ groups:
         annotations:
           summary: "{{ $labels.topology }} lacks workers: see rainband errors {{ $labels.topology }}"
       - alert: RainbandRowsLost
-        expr: increase(rainband_topology_lost_total[10m]) > 0
+        # `increase` misses what a new topology has counted before its first scrape.
+        expr: >-
+          increase(rainband_topology_lost_total[10m]) > 0
+          or rainband_topology_lost_total > 0
+          unless on (job, namespace, topology) (
+            rainband_topology_lost_total offset 10m or rainband_topology_uptime_seconds > 600
+          )
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.topology }} has lost rows: a spout died that does not read them again"
       - alert: RainbandRowsGivenUp
-        expr: increase(rainband_topology_dead_letters_total[10m]) > 0
+        expr: >-
+          increase(rainband_topology_dead_letters_total[10m]) > 0
+          or rainband_topology_dead_letters_total > 0
+          unless on (job, namespace, topology) (
+            rainband_topology_dead_letters_total offset 10m or rainband_topology_uptime_seconds > 600
+          )
         labels: {severity: warn}
         annotations:
           summary: "{{ $labels.topology }} gives rows up: look at its dead letters"
       - alert: RainbandLateRows
-        expr: increase(rainband_topology_late_total[10m]) > 0
+        expr: >-
+          increase(rainband_topology_late_total[10m]) > 0
+          or rainband_topology_late_total > 0
+          unless on (job, namespace, topology) (
+            rainband_topology_late_total offset 10m or rainband_topology_uptime_seconds > 600
+          )
         labels: {severity: warn}
         annotations:
           summary: "{{ $labels.topology }} has late rows: see rainband dead-letters {{ $labels.topology }} --late"
