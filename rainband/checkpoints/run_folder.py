@@ -20,7 +20,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from rainband.buckets import file_system_at, store_file
+from rainband.buckets import storage_at, store_file
 from rainband.checkpoints.pieces import DamagedFile
 from rainband.errors import RainbandError, StoreError, without_passwords
 from rainband.records.manifests import Manifest
@@ -59,7 +59,7 @@ class RunFolder:
         self.topology_id = topology_id
         self.url = without_passwords(f"{url.rstrip('/')}/{topology_id}".rstrip("/"))
         with self._trouble("cannot use"):
-            self._files, root = file_system_at("topology.state.url", url)
+            self._files, root = storage_at("topology.state.url", url)
         self._root = f"{root.rstrip('/')}/{topology_id}".rstrip("/")
 
     def names(self) -> list[str]:

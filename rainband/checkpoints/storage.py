@@ -20,10 +20,10 @@ from typing import NamedTuple
 
 from rainband.buckets import (
     PART,
-    file_system_at,
     has_buckets,
     make_folders,
     make_local_folders,
+    storage_at,
     store_file,
     sync_directory,
 )
@@ -170,7 +170,7 @@ class RemoteStateFiles(WrittenBeside):
 
     def __init__(self, url: str, topology_id: str, creates_folder: bool = True) -> None:
         try:
-            self._files, root = file_system_at("topology.state.url", url)
+            self._files, root = storage_at("topology.state.url", url)
         except UsageError:
             raise
         except Exception as error:  # unknown scheme, missing driver, wrong credentials

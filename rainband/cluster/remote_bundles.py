@@ -10,7 +10,7 @@ import hashlib
 from collections.abc import Iterator
 from typing import Any
 
-from rainband.buckets import file_system_at, make_folders, store_file
+from rainband.buckets import make_folders, storage_at, store_file
 from rainband.cluster.blobs import DIGEST, check_digest
 from rainband.errors import StoreError, UsageError
 
@@ -24,7 +24,7 @@ class RemoteBundles:
     def __init__(self, url: str) -> None:
         self.url = url
         try:
-            self._files, self._root = file_system_at("nimbus.bundles.url", url)
+            self._files, self._root = storage_at("nimbus.bundles.url", url)
         except UsageError:
             raise
         except Exception as error:  # unknown scheme, missing driver, wrong credentials
