@@ -14,6 +14,7 @@ from rainband import (
     LatestJoinBolt,
     LocalCluster,
     Sessions,
+    StatefulBolt,
     TopologyBuilder,
     Tumbling,
     WindowedBolt,
@@ -26,6 +27,7 @@ from rainband.sources.files.finding import Entry, LocalFiles
 from rainband.sources.files.moving import moved_files
 from rainband.sources.files.tracking import Position, Tracker
 from rainband.streams import StreamBuilder, run_stream
+from rainband.worker.bolts import waiting_records
 from rainband.worker.tasks.turns import TURN_S
 
 UNCOMPILED = pytest.mark.skipif(compiled(), reason="compiled code cannot be traced")
@@ -237,6 +239,59 @@ def test_a_table_that_loads_slowly_holds_its_spout_back_and_is_scanned_once():
 @pytest.mark.parametrize("seed", [0, 1])
 def test_a_table_loads_completely_through_kills_and_a_deploy(seed):
     run_with_trouble(lambda tasks: count_below(table_join(Matching(), Table(700), tasks), "join"), seed, 100)
+
+
+class Pickled:
+    times = 0
+
+    def __init__(self, number):
+        self.number = number
+
+    def __reduce__(self):
+        Pickled.times += 1
+        return Pickled, (self.number,)
+
+
+class InOrder(StatefulBolt):
+    in_order = True
+    lateness_s = 15
+
+    def execute(self, tup):
+        SEEN.append(tup["row"].number)
+
+
+class AfterTable(InOrder):
+    in_order = False
+    side_inputs = ("table",)
+    is_ready = False
+
+    def sides_are_ready(self):
+        return self.is_ready
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", [InOrder, AfterTable])
+def test_checkpoints_serialize_only_the_waiting_tuples_near_a_change(monkeypatch, kind):
+    monkeypatch.setattr(waiting_records, "CHUNK_TUPLES", 4)
+    source = PushSource(outputs=["row", "at"], event_time="at")
+    builder = TopologyBuilder(
+        "waiting", {"topology.spout.wait.ms": 200, "topology.pickle.types": [f"{__name__}:Pickled"]}
+    )
+    builder.set_spout("rows", source)
+    builder.set_spout("table", Events(0))
+    builder.set_bolt("waiting", kind()).global_grouping("rows").global_grouping("table")
+    with LocalCluster(virtual_clock=True, check_values=False) as cluster:
+        running = cluster.submit(builder.create_topology())
+        for number in range(24):
+            Pickled.times = 0
+            source.put([Pickled(number), number // 3 * 3])
+            cluster.advance(1.2)
+            assert 0 < Pickled.times <= 10
+        cluster.kill_worker()
+        monkeypatch.setattr(AfterTable, "is_ready", True)
+        source.end()
+        running.wait_drained(60)
+    assert SEEN == list(range(24))
 
 
 def head_of(entry):

@@ -22,6 +22,7 @@ from rainband.topology.tuples import Tuple
 from rainband.watermarks.progress import BEGINNING, END
 from rainband.worker.bolts.keyed_state import KeyedState
 from rainband.worker.bolts.task import BoltTask
+from rainband.worker.bolts.waiting_records import WaitingRecords
 from rainband.worker.failures.retries import RetryQueue
 from rainband.worker.trees.timer_trees import TimerTrees
 
@@ -69,6 +70,7 @@ class EventTime:
         self.in_order = in_order
         self.waits_for_calls = False  # if they block. Async calls are always open in a busy task
         self.ordered: list[tuple[float, int, Tuple]] = []
+        self.ordered_records = WaitingRecords(task.task)
         self.number = 0
         self.awaits_sides = len(state.waits.sides) > 0 and "sides_are_ready" in state.waits.callbacks
         self.kept_tree: Tree | None = None
@@ -171,6 +173,8 @@ class EventTime:
             self.saved_watermark = watermark
             self.saved_record = encode_record((self.task.task, WATERMARK, [watermark]))
         snapshot.records.append(self.saved_record)
+        if self.ordered or self.ordered_records.records:
+            snapshot.records += self.ordered_records.encode([(number, tup) for _, number, tup in self.ordered])
 
     def restore(self, watermark: float) -> None:
         self.input_watermark = self.given_watermark = self.processed_watermark = self.state.scope.clock = watermark
