@@ -264,6 +264,7 @@ QUIET_JOBS = {
     "side input": lambda: chain(SideWatchdog(), spout=pushed(), side=pushed()),
     "awaited side input": lambda: chain(NeverReady(), spout=pushed(), side=pushed()),
     "mixed spouts": mixed,
+    "mixed side input": mixed_side,
 }
 
 
