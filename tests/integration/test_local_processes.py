@@ -219,5 +219,5 @@ def test_an_emit_from_a_thread_of_user_code_is_refused_on_a_worker_too(tmp_path:
     running.activate()
     statistics = running.wait_drained(timeout_s=60)
     assert "not from your own threads" in (tmp_path / "said").read_text()
-    assert (statistics.components["sink"].executed, statistics.errors) == (1, 0)
+    assert (statistics.components["sink"].executed, statistics.errors) == (1, 1)
     running.kill(wait_s=0)

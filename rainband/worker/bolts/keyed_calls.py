@@ -86,10 +86,13 @@ class KeyedCalls(StatefulCalls):
     def current_call(self, action: str) -> KeyedCall:
         call = CURRENT_CALL.get()
         if type(call) is not KeyedCall or call.closed or call.owner is not self:
-            raise StateRefused(
+            error = StateRefused(
                 f"'{self.call.component}' {action} outside a call",
                 "Do that in execute, on_timer and the like, not in prepare, cleanup or a task that outlives the call",
             )
+            if call is not None and call.closed:  # in a background task, where nobody may listen
+                self.task.run_queue.add_background_error(self.task.task, error)
+            raise error
         return call
 
     def draft_with(self, name: str) -> Draft:

@@ -7,6 +7,7 @@ An emit never blocks. If the target has no room, the tuple waits in its overflow
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable, Iterable, Sequence
 from math import inf, isfinite
 from typing import Any, Final, Union, cast
@@ -37,6 +38,9 @@ OUTSIDE_FIX: Final = (
     "Emit in next_tuple, execute, tick, on_end, ack or fail, before the call returns, but not in __init__, open, "
     "prepare, close or cleanup, and not from your own threads"
 )
+BACKGROUND: Final = "emit was called outside a callback, by a background task or thread. Its tuple was not sent"
+BACKGROUND_FIX: Final = "Wait for that work in the callback, and emit there, not from your own threads or tasks"
+OWN_THREADS: Final = "rainband-"  # the names of rainband's own threads begin with this
 EMITS_MAX: Final = 1 << 20  # per call of a spout, because no tuple leaves memory before the call returns
 NOT_GIVEN: Final = object()
 Anchors = Union[Iterable[object], Tuple, None]
@@ -110,9 +114,18 @@ class Emitter:
         """Raises EmitRefused outside a callback, and in threads that user code has started."""
         if not self.active:
             # No tuple is being processed, so nobody could track what is emitted, or repeat it after a crash.
-            raise EmitRefused(OUTSIDE, OUTSIDE_FIX)
+            thread = threading.current_thread()
+            if thread is threading.main_thread() or thread.name.startswith(OWN_THREADS):
+                raise EmitRefused(OUTSIDE, OUTSIDE_FIX)
+            raise self.refuse_background_emit()
         if self.check_thread is not None:
             self.check_thread()
+
+    def refuse_background_emit(self) -> EmitRefused:
+        """Return the error to raise in a user's asyncio task or thread. Nobody may listen there, so report it too."""
+        error = EmitRefused(BACKGROUND, BACKGROUND_FIX)
+        self.run_queue.add_background_error(self.task, error)
+        return error
 
     def output(self, stream: str) -> OutputStream:
         found = self.outputs.get(stream)

@@ -87,7 +87,9 @@ class OffLoopEmitter:
 
     def current_call(self) -> OffLoopCall:
         call = CURRENT_CALL.get()
-        if call is None or call.closed or not call.owner.emits:
+        if call is None or call.closed:
+            raise self.emitter.refuse_background_emit()
+        if not call.owner.emits:
             raise EmitRefused(OUTSIDE, OUTSIDE_FIX)
         return call
 

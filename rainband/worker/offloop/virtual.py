@@ -8,11 +8,12 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from rainband.clock import Clock
-from rainband.worker.offloop.call import CallResults, OffLoopCall, run_call
+from rainband.worker.offloop.call import CURRENT_CALL, CallResults, OffLoopCall, run_call
 from rainband.worker.offloop.runners import cancel_work, stack_of
 
 STEPS_MAX = 100_000
 SILENCE_S = 2.0
+BACKGROUND_S = 10.0
 
 
 @contextlib.contextmanager
@@ -150,6 +151,19 @@ class VirtualCallRunner:
             if done.is_set() or not (self.wait_outside(SILENCE_S) or self.loop.skip()):
                 break
         return done.is_set()
+
+    def finish_background_tasks(self) -> None:
+        """Give the tasks that have outlived their calls up to BACKGROUND_S, so that a test sees what they emit."""
+        end = self.loop.time() + BACKGROUND_S
+        for _ in range(STEPS_MAX):
+            if self.tasks or not self._has_background_timer(end):
+                break
+            self.loop.skip()
+
+    def _has_background_timer(self, end: float) -> bool:
+        timers = self.loop._scheduled  # type: ignore[attr-defined]
+        calls = [timer._context.get(CURRENT_CALL) for timer in timers if timer.when() <= end and not timer.cancelled()]
+        return any(call is not None and call.owner.emits for call in calls)
 
     def deadline(self) -> float:
         return self.loop.next_due() - self.loop.ahead

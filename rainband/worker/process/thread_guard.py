@@ -8,14 +8,12 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Iterable
+from functools import partial
 from threading import get_ident
 
-from rainband.errors import EmitRefused
-from rainband.worker.flow.emitters import OUTSIDE, OUTSIDE_FIX
+from rainband.worker.flow.emitters import OWN_THREADS, Emitter
 from rainband.worker.offloop.emits import runs_off_loop
 from rainband.worker.tasks.local_task import LocalTask
-
-OWN = "rainband-"  # the names of rainband's own threads begin with this
 
 
 class ThreadGuard:
@@ -25,16 +23,16 @@ class ThreadGuard:
         self._loop = get_ident()
         self._known = set(threading.enumerate())
 
-    def check_thread(self) -> None:
+    def check_thread(self, emitter: Emitter) -> None:
         """Raises EmitRefused, except in the thread of the loop."""
         if get_ident() != self._loop:
-            raise EmitRefused(OUTSIDE, OUTSIDE_FIX)
+            raise emitter.refuse_background_emit()
 
     def check(self, tasks: Iterable[LocalTask]) -> None:
         """Guard the tasks that run on the loop if user code has started a thread."""
-        if all(thread in self._known or thread.name.startswith(OWN) for thread in threading.enumerate()):
+        if all(thread in self._known or thread.name.startswith(OWN_THREADS) for thread in threading.enumerate()):
             return
         for local_task in tasks:
             runner = local_task.runner
             if runner.emitter.check_thread is None and not runs_off_loop(local_task.instance):
-                runner.emitter.check_thread = self.check_thread
+                runner.emitter.check_thread = partial(self.check_thread, runner.emitter)

@@ -50,6 +50,7 @@ class UserErrors:
 
     def report(self, task: int, error: BaseException, tup: Tuple | None) -> None:
         """Record an error, and let the test kit raise it."""
+        self.run_queue.background_errors.pop(id(error), None)
         component = self.plan.component_of.get(task, "")
         if isinstance(error, Notice):
             self.reports.tell(component, task, error.message, self.clock.wall(), error.code)
@@ -63,12 +64,18 @@ class UserErrors:
         self._raise(task, error, tup)
         self._record(task, error, tup)
 
+    def report_background_errors(self) -> None:
+        """Report what was refused in the user's asyncio tasks and threads, unless a callback has raised it since."""
+        for task, error in list(self.run_queue.background_errors.values()):
+            self.report(task, error, None)
+
     def failed_try(self, task: int, error: BaseException, tup: Tuple | None, is_first: bool, is_last: bool) -> None:
         """Handle an error of work that is retried in place.
 
         Retries should work in tests as they do on a cluster. So the test kit raises such an error only if the work is
         given up, and nothing subscribes to its dead letter.
         """
+        self.run_queue.background_errors.pop(id(error), None)
         if isinstance(error, FailTopology):
             self.report(task, error, tup)
             return

@@ -327,9 +327,9 @@ class Threads(Bolt):
 
 
 def test_a_thread_of_ones_own_may_not_emit_in_real_time_either() -> None:
-    with LocalCluster(record=True, raise_errors=True) as cluster:
+    with LocalCluster(record=True) as cluster:
         running = cluster.submit(two(Numbers(3), Threads()))
-        running.wait_drained(timeout_s=60)
+        assert running.wait_drained(timeout_s=60).errors == 3  # only the refusals
         assert sorted(running.emitted("bolt")) == [(1,), (2,), (3,)]
 
 

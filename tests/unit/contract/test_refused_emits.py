@@ -116,7 +116,8 @@ class FromAThread(Bolt):
 
 def test_an_emit_from_another_thread_is_refused() -> None:
     Reports.texts.clear()
-    complete_topology(one_bolt(FromAThread(), "a"))
+    with pytest.raises(EmitRefused, match="background task or thread"):
+        complete_topology(one_bolt(FromAThread(), "a"))
     assert len(Reports.texts) == 1
     assert "thread" in Reports.texts[0]
 
