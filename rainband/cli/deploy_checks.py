@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from rainband.client.review import Review
     from rainband.client.running import Running
     from rainband.records.health import Finding
+    from rainband.records.statistics import Statistics
     from rainband.topology.plan import Plan
 
 
@@ -97,22 +98,39 @@ def roll_back(
 
 
 def report_passed(
-    running: Running, blamed: list[Finding], seconds: float, report: Callable[[str], None]
+    running: Running,
+    blamed: list[Finding],
+    seconds: float,
+    report: Callable[[str], None],
+    before: Statistics | None = None,
+    renamed: Mapping[str, str] | None = None,
 ) -> dict[str, object]:
-    """Give the verdict on a version that has not failed. `blamed` comes from `watch`. Returns the fields for --json."""
-    from rainband.client.verification import count_blamed_rows, idle_bolts, worst_blame
+    """Give the verdict on a version that has not failed. Returns the fields for --json.
+
+    `blamed` comes from `watch`, and `before` are the last statistics of the version that it has replaced.
+    """
+    from rainband.client.verification import count_blamed_rows, find_letter_growth, idle_bolts, worst_blame
     from rainband.metrics.trends import MANY_ROWS
+    from rainband.topology.plan import Plan
 
     now = running.statistics()
     blamed = worst_blame(now, blamed)
     subjects = {(finding.kind, finding.component) for finding in blamed}
     findings = blamed + [other for other in now.health.findings if (other.kind, other.component) not in subjects]
     rows = count_blamed_rows(blamed, now, running.errors())
+    growth = find_letter_growth(before, now, Plan.decode(running.summary().plan), renamed or {}) if before else {}
     idle = idle_bolts(now)
     ran = f"it has run for {seconds:g} s without failing"
     is_verified = False
     if rows >= MANY_ROWS:
         report(f"not verified: health blames this deploy for {rows:,} rows. It keeps running")
+    elif growth:
+        name, worst = max(growth.items(), key=lambda item: item[1].rows)
+        text = (
+            f"not verified: `{name}` has dead-lettered {worst.rows:,} rows, {worst.share:.1%} of its input, against at "
+            f"most {worst.share_before:.2%} before. It keeps running. To see them: rainband dead-letters {running.name}"
+        )
+        report(labelled(text, now))
     elif idle and len(idle) == sum(component.kind == "bolt" for component in now.components.values()):
         report(f"not verified: {ran}, but no row has reached its bolts. It keeps running")
     else:
@@ -120,7 +138,13 @@ def report_passed(
         report(f"partly verified: {ran}, but no row has reached {', '.join(idle)}" if idle else f"verified: {ran}")
     for finding in findings:
         report(one_line(labelled(f"health: {finding.text} {finding.cure}", now)))
-    return {"verified": is_verified, "idle_bolts": idle, "blamed_rows": rows, "findings": findings}
+    return {
+        "verified": is_verified,
+        "idle_bolts": idle,
+        "blamed_rows": rows,
+        "dead_letter_growth": {name: change._asdict() for name, change in growth.items()},
+        "findings": findings,
+    }
 
 
 def point_to_rollback(running: Running, note: Callable[[str], None], with_state: bool = False) -> None:

@@ -3,17 +3,28 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from typing import NamedTuple
 
 from rainband.client.running import Running
 from rainband.client.savepoints import Adjustments
 from rainband.errors import NotReached, Refused
+from rainband.metrics.trends import MANY_ROWS
 from rainband.records.deploys import Version
 from rainband.records.health import Finding, Verdict
 from rainband.records.heartbeats import ErrorRecord
-from rainband.records.statistics import Statistics
+from rainband.records.statistics import ComponentStatistics, Statistics
 from rainband.topology.plan import Plan
 
 FAILING_S = 5.0  # a source may be away for a moment after a start
+GROWTH = 10  # of a component's share of dead letters, from which a deploy is not verified
+
+
+class LetterGrowth(NamedTuple):
+    """A component's dead letters since a deploy, and their share of its rows now and before."""
+
+    rows: int
+    share: float
+    share_before: float
 
 
 def why_failing(now: Statistics) -> str:
@@ -51,6 +62,37 @@ def count_blamed_rows(blamed: list[Finding], now: Statistics, errors: Sequence[E
     # That share is too low if older errors pass on a retry. A spout's report of a dead letter names the bolt.
     given_up = sum(error.count for error in errors for name in suspects if error.is_new and f"'{name}'" in error.cause)
     return min(count_rows(blamed), max(given_up, round((now.failed - now.replayed) * share)))
+
+
+def find_letter_growth(
+    before: Statistics, now: Statistics, plan: Plan, renamed: Mapping[str, str]
+) -> dict[str, LetterGrowth]:
+    """Return the components of `plan` whose share of dead letters has grown tenfold, with at least ten rows."""
+    shares_before = {
+        renamed.get(name, name): share_of(max(1, component.new_dead_letters or 0), component)
+        for name, component in before.components.items()
+    }
+    # A new component may be a removed one under another name. Otherwise it had no dead letter in all earlier rows.
+    removed = [share for name, share in shares_before.items() if name not in plan.components]
+    share_of_new = max(removed or [min([share_of(1, old) for old in before.components.values()], default=1.0)])
+    growth = {}
+    for name, component in now.components.items():
+        # A row that is replayed further up may fail here for the first time.
+        above = [other for other in now.components.values() if name in plan.downstream(other.component)]
+        letters = (component.new_dead_letters or 0) - sum(other.letters_replayed for other in above)
+        share_before = shares_before.get(name, share_of_new)
+        if letters >= MANY_ROWS and round(share_of(letters, component) / share_before, 6) >= GROWTH:
+            growth[name] = LetterGrowth(letters, share_of(letters, component), share_before)
+    return growth
+
+
+def share_of(letters: int, component: ComponentStatistics) -> float:
+    """Return the share of `letters` in the rows that a component has finished, without retries and replays."""
+    if component.kind == "spout":
+        rows = component.acked + letters
+    else:
+        rows = component.acked + component.failed - component.letters_replayed
+    return letters / max(letters, rows)
 
 
 def worst_blame(now: Statistics, earlier: list[Finding]) -> list[Finding]:

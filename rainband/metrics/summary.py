@@ -112,6 +112,7 @@ def component_statistics(
         latency=latency_of(latency),
         lag=sum(map(to_row_count, gauges[LAG].values())) if kind == "spout" and LAG in gauges else None,
         outage_kind=next((one.outage_kind or outage_kind_in(one.outage, kind) for one in totals if one.outage), ""),
+        new_dead_letters=sum(total.dead_letters - total.letters_failed_again for total in totals),
         counters=counters,
         gauges=gauges,
         histograms={histogram: distribution_of(buckets) for histogram, buckets in observed.items()},

@@ -242,6 +242,7 @@ class TaskCount(Record, frozen=True):
     stored_dead_letters: Annotated[
         int | None, measures.Custom("The dead letters that are stored, and can be replayed", merge_with=sum_if_known)
     ] = None
+    letters_failed_again: Annotated[int, measures.Counter("Replayed dead letters that were dead-lettered again")] = 0
 
 
 TASK_MEASURES = collect_measures(TaskCount)

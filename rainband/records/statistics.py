@@ -257,6 +257,9 @@ class ComponentStatistics(Record, frozen=True):
     """Whether it has late rows below a bolt that `sets_event_time`, so that its spout needs an `event_time`."""
     holds_rows: bool = False
     stored_dead_letters: int | None = None
+    letters_replayed: int = 0
+    new_dead_letters: int | None = None
+    """This version's dead letters, except replayed ones that failed again, or None from a Nimbus before 0.10.0."""
 
 
 check_exports(TASK_MEASURES, "task", TaskStatistics)

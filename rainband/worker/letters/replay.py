@@ -139,6 +139,7 @@ class LetterReplays:
         if not local_task.opened:
             raise Refused("the spout is not open", "Activate the topology")
         letter = kept.opened()
+        local_task.letters.expect_again(letter)
         spout, bolt = self.wiring.local_spouts.get(local_task.task), self.wiring.local_bolts.get(local_task.task)
         if self.watermarks is None:
             if spout is None or spout.reliable is None:

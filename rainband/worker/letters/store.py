@@ -14,6 +14,7 @@ from rainband.worker.letters.kept import decode_letter, encode_letter, kept_form
 from rainband.worker.letters.letter import Letter
 
 PACKED_BYTES_MAX = 1_000_000  # without checkpoints, letters must fit where a spout's position is stored
+REPLAYED_ROWS_MAX = 100_000
 LENGTH = Struct("<I")
 
 Change = tuple[str, bytes | None]
@@ -46,6 +47,8 @@ class LetterStore:
         self.keeping = keeping
         self.dead_letters = self.late = self.evicted = self.replayed = 0
         self.late_by_s = 0.0
+        self.failed_again = 0  # the dead letters that a replay has caused
+        self._replayed_rows: dict[int, int] = {}  # how many of each, by the hash of their values
         self.kept: dict[str, OrderedDict[str, bytes]] = {DEAD_LETTERS: OrderedDict(), LATE: OrderedDict()}
         self.bytes = {DEAD_LETTERS: 0, LATE: 0}
         self.returned: list[str] = []  # the ids of rows that a replay took, but that turned out to be late
@@ -62,11 +65,21 @@ class LetterStore:
     def count(self, letter: Letter) -> None:
         if letter.late_by_s is None:
             self.dead_letters += 1
+            if self._replayed_rows and self._replayed_rows.get(row := hash(repr(letter.values))):
+                self._replayed_rows[row] -= 1
+                self.failed_again += 1
             if self.keeping is not None and self.keeping.on_dead_letter is not None:
                 self.keeping.on_dead_letter(letter)
         else:
             self.late += 1
             self.late_by_s = max(self.late_by_s, letter.late_by_s)
+
+    def expect_again(self, letter: Letter) -> None:
+        """Remember the values of a letter that is being replayed, to recognize its row if that fails again."""
+        if len(self._replayed_rows) >= REPLAYED_ROWS_MAX:
+            self._replayed_rows.clear()
+        row = hash(repr(letter.values))
+        self._replayed_rows[row] = self._replayed_rows.get(row, 0) + 1
 
     def keep(self, letter: Letter) -> Change:
         """Store a letter, and evict the oldest ones to make room."""
