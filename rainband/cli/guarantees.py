@@ -41,8 +41,9 @@ def report_guarantee(
     unread = unread_dead_letters(topology.plan)
     deliveries = {name: mode for name in topology.plan.components if (mode := delivery_of(topology.plan, name))}
     has_early_sink = AT_LEAST_ONCE in deliveries.values()
-    guarantee = "exactly once" if topology.plan.has_state and not has_early_sink else "at least once"
-    of_state = "; state stays exactly once" if has_early_sink else ""
+    repeats = any(acks_when_processed(topology.plan, spout.id, topology.components[spout.id]) for spout in spouts)
+    guarantee = "exactly once" if topology.plan.has_state and not (has_early_sink or repeats) else "at least once"
+    of_state = "; state stays exactly once" if has_early_sink and not repeats else ""
     report(f"guarantee: {guarantee}, as far as the spouts and sinks allow it{of_state}")
     for line in promises(topology, spouts, starts, unread):
         report(line)
@@ -92,8 +93,11 @@ def guarantee_of(topology: Topology, spout: ComponentPlan) -> str:
     seeks = can_seek(code)
     if not topology.plan.has_state:  # a source without a position has its limits there too
         return "; ".join(filter(None, [GUARANTEES[spout.guarantee], "" if seeks else declared]))
-    if seeks and acks_when_processed(topology.plan, spout.id, code):
-        return "rows count exactly once until it restarts; then it repeats those from the oldest unacked row on"
+    if acks_when_processed(topology.plan, spout.id, code):
+        if seeks:
+            return "rows count at least once: a restart or deploy repeats those from the oldest unacked row on"
+        if "exactly once" in (declared or WITH_STATE[spout.guarantee]):
+            return "rows count at least once, if its source delivers the unacked ones again after a restart or deploy"
     return declared or ("each row counts exactly once" if seeks else WITH_STATE[spout.guarantee])
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import logging
 import re
 import sys
 import traceback
@@ -52,6 +53,21 @@ class DeployOutput:
         self.note: Callable[[str], None] = print_nothing if as_json else print_note
         self.warn: Callable[[str], None] = self.warnings.append if as_json else print_note
         self.caution = self.warn if as_json else self.report  # for warnings that belong to the report on stdout
+
+    @contextlib.contextmanager
+    def printing_log(self) -> Iterator[None]:
+        """Print the warnings that the client logs during a deploy."""
+
+        def print_warning(record: logging.LogRecord) -> bool:
+            self.warn(f"warning: {record.getMessage()}")
+            return False  # so that no handler prints it again
+
+        log = logging.getLogger("rainband.deploy")
+        log.addFilter(print_warning)
+        try:
+            yield
+        finally:
+            log.removeFilter(print_warning)
 
 
 def escape_controls(text: str) -> str:

@@ -47,6 +47,7 @@ from rainband.packaging.environment import recording_variables
 from rainband.packaging.left_behind import modules_left_behind, recording_imports
 from rainband.records.checkpoints import EVERYTHING
 from rainband.records.deploys import Submission
+from rainband.records.statistics import Statistics
 from rainband.topology.graph import Topology
 from rainband.topology.plan import Plan
 
@@ -198,7 +199,8 @@ class Deploy:
             self.document |= print_dry_run(name, review, self.output)
             return Refused.exit_code if review.refused else 0
         self.document |= print_review(name, review, self.output)
-        return self._deploy()
+        with self.output.printing_log():
+            return self._deploy()
 
     def _review(self) -> Review:
         options = self.options
@@ -232,6 +234,7 @@ class Deploy:
         saved_spouts = None if self.savepoint is None else spouts_of(self.savepoint)
         old_spouts = stopped_at(running) if options.replace else saved_spouts
         old = running.summary() if options.replace and old_spouts is not None else None
+        before = running.statistics() if old and options.verify_s is not None else None
         shutdowns = ShutdownWatch(running) if old else None
         progress = replace_progress(running, elapsed_s, output.note) if old else contextlib.nullcontext()
         with progress, keeping_warnings(output.warnings):
@@ -246,7 +249,7 @@ class Deploy:
         old_plan = None if old is None else Plan.decode(old.plan)
         renamed = followers(old_plan, self.topology.plan, self.adjustments)
         self._report_starts(running, old_spouts, renamed)
-        exit_code = self._follow(running, old_plan, renamed, elapsed_s)
+        exit_code = self._follow(running, old_plan, before, renamed, elapsed_s)
         if shutdowns is not None:
             output.warnings += shutdowns.report(output.note, options.timeout_s)
         if not exit_code:
@@ -277,7 +280,12 @@ class Deploy:
                 self.output.note(line)
 
     def _follow(
-        self, running: Running, old_plan: Plan | None, renamed: dict[str, str], elapsed_s: Callable[[], float]
+        self,
+        running: Running,
+        old_plan: Plan | None,
+        before: Statistics | None,
+        renamed: dict[str, str],
+        elapsed_s: Callable[[], float],
     ) -> int:
         """Wait for the workers and, with --verify, watch them. Returns the exit code."""
         options = self.options
@@ -299,7 +307,7 @@ class Deploy:
             problem, fields = roll_back(running, failure, old_plan, renamed, has_dropped)
             self.document |= fields
             return print_error(problem, options.as_json)
-        self.document |= report_passed(running, blamed, options.verify_s, self.output.report)
+        self.document |= report_passed(running, blamed, options.verify_s, self.output.report, before, renamed)
         return NotReached.exit_code if options.verify_strict and not self.document["verified"] else 0
 
 

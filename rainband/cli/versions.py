@@ -100,7 +100,7 @@ def rollback_command(
         document |= print_review(name, review, output)
         was = running.summary().status
         shutdowns = ShutdownWatch(running)
-        with keeping_warnings(output.warnings):
+        with keeping_warnings(output.warnings), output.printing_log():
             running.rollback(
                 number, with_state=with_state, wait_s=wait_s, drop_state=drop_state, rename_state=renamed,
                 active=not inactive, from_last_checkpoint=from_last_checkpoint,

@@ -23,6 +23,7 @@ from rainband.checkpoints.source_changes import read_ahead_warnings
 from rainband.client.blobs import Control, expect, is_uploaded
 from rainband.client.kept_settings import with_kept_settings, with_state_changes_of
 from rainband.client.savepoints import POLL_MAX_S, Adjustments, poll_intervals, take_over_state
+from rainband.client.unacked_rows import describe_repeats
 from rainband.errors import (
     ClusterUnavailable,
     NotUploaded,
@@ -35,13 +36,14 @@ from rainband.errors import (
 )
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.deploys import CheckLoad, CopiedEarly, CopyEarly, GetVersions, KeptVersion, LoadChecked, Versions
-from rainband.records.requests import Done, GetTopology, Submit, TakeSavepoint
+from rainband.records.requests import Done, GetStatistics, GetTopology, Submit, TakeSavepoint
 from rainband.records.spares import AbandonDeploy, StartSpares
-from rainband.records.statistics import TopologySummary
+from rainband.records.statistics import Statistics, TopologySummary
 from rainband.topology.plan import Plan
 
 SAVEPOINT_TRIES = 3
 R = TypeVar("R")
+log = logging.getLogger("rainband.deploy")  # the command line prints its records as warnings
 
 
 def with_fresh_savepoint(attempt: Callable[[], R]) -> R:
@@ -107,6 +109,12 @@ def _hand_over(control: Control, request: Submit, adjustments: Adjustments, paus
         if token:
             control.call(TakeSavepoint(request.name, token))  # keeps the spouts paused
 
+    def get_statistics() -> Statistics:
+        if not request.replace:
+            return Statistics(request.name)
+        return expect(control.call(GetStatistics(request.name)), Statistics)
+
+    repeats: list[str] = []
     checked = _copy_early(control, request, adjustments, pause) if request.replace else ()
     with contextlib.ExitStack() as stack:
         if request.replace:
@@ -116,6 +124,7 @@ def _hand_over(control: Control, request: Submit, adjustments: Adjustments, paus
                 handover = take_over_state(control, request.name, request.wait_s, pause, from_last)
                 savepoint, token = stack.enter_context(handover)
         if savepoint is not None and not request.with_state:
+            repeats = describe_repeats(savepoint, get_statistics) if savepoint.plan else []
             savepoint = adjustments.apply(savepoint)
             unloadable = check_load(control, request.plan, savepoint, wait, checked)
             if unloadable and request.replace and not request.rollback_to and not adjustments.skip_unloadable:
@@ -128,7 +137,10 @@ def _hand_over(control: Control, request: Submit, adjustments: Adjustments, paus
         elif request.replace and not request.with_state:
             dropped, renamed = adjustments.checked()
             request = replace(request, dropped=dropped, renamed=renamed)
-        return expect(control.call(replace(request, start_from=savepoint, savepoint=token)), Done)
+        done = expect(control.call(replace(request, start_from=savepoint, savepoint=token)), Done)
+    for warning in repeats:
+        log.warning(warning)
+    return done
 
 
 def _copy_early(

@@ -55,12 +55,14 @@ def review_submit(
 ) -> tuple[Review, Topology]:
     """Return the review and the fitting form of a submit, which may replace a version or start from a `saved` one."""
     running = None
+    statistics = None
     if replaces:
         with contextlib.suppress(TopologyNotFound):
             running = Plan.decode(Running(topology.name, control).summary().plan)
+            statistics = Running(topology.name, control).statistics()
         saved = expected_savepoint(control, topology.name)
     topology = fitting_form(topology, lambda: saved, adjustments)
-    return review_deploy(running, topology.plan, saved, adjustments), topology
+    return review_deploy(running, topology.plan, saved, adjustments, statistics=statistics), topology
 
 
 def review_rollback(
@@ -78,7 +80,11 @@ def review_rollback(
         adjustments = Adjustments(savepoint.dropped, savepoint.renamed)
     elif is_dry_run:
         check_names(savepoint, plan, adjustments)
-    return review_deploy(running, plan, savepoint, adjustments, rollback_to=kept, with_state=with_state), kept
+    statistics = Running(name, control).statistics()
+    review = review_deploy(
+        running, plan, savepoint, adjustments, rollback_to=kept, with_state=with_state, statistics=statistics
+    )
+    return review, kept
 
 
 def check_names(savepoint: Checkpoint | None, plan: Plan, adjustments: Adjustments) -> None:

@@ -24,11 +24,13 @@ from rainband.checkpoints.source_changes import (
 )
 from rainband.client.kept_settings import changed_settings, kept_settings
 from rainband.client.savepoints import Adjustments
+from rainband.client.unacked_rows import predict_repeats
 from rainband.config.masking import masked
 from rainband.error_kinds import STATE_MISMATCH
 from rainband.errors import Refused
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.deploys import KeptVersion, Outcome
+from rainband.records.statistics import Statistics
 from rainband.topology.delivery import is_at_least_once
 from rainband.topology.plan import ComponentPlan, Plan
 
@@ -71,6 +73,7 @@ def review_deploy(
     *,
     rollback_to: KeptVersion | None = None,
     with_state: bool = False,
+    statistics: Statistics | None = None,
 ) -> Review:
     """Compare `new` with the `running` plan or, without one, with the plan of the `savepoint` that it starts from.
 
@@ -98,6 +101,8 @@ def review_deploy(
     if rollback_to and with_state:  # the current state plays no part
         review.repeats = repeated(new, moment(rollback_to.version.ended_at or 0.0))
         return review
+    if running and savepoint and statistics:
+        review.warnings += predict_repeats(savepoint, running, statistics)
     if adjustments.from_last_checkpoint and old.has_state:
         review.warnings.append(describe_last_checkpoint(old))
     if columns := sorted({column for added in NewColumns(new, old.components).added.values() for column in added}):

@@ -119,6 +119,8 @@ class CheckpointPart(Record, frozen=True):
     # The same with `topology.state.url`. Release 0.4.0 must not see it, as it would confirm ahead of the manifest.
     shared_pace_s: float = 0.0
     awaited_steps: tuple[str, ...] = ()  # their sources wait for their rows: see worker/checkpointing/source_hold.py
+    # The rows without a verdict, by spout whose acks wait for processing. None without such spouts, and before 0.10.0.
+    unacked: dict[str, int] | None = None
 
     @property
     def has_groups(self) -> bool:

@@ -151,6 +151,7 @@ class ShellSpout(ForeignSpout):
     """
 
     _forwards_acks = True  # to code of the user, who must then choose topology.spout.ack
+    _forwards_fails = True
 
     def __init__(
         self,

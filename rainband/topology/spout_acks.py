@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from rainband.topology.components import Spout, StatefulBolt, can_seek, operator_of, overrides
+from rainband.topology.components import ManualBolt, Spout, StatefulBolt, can_seek, operator_of, overrides
 from rainband.topology.declared import Declaration
 from rainband.topology.plan import Plan
 
 SPOUT_ACK = "topology.spout.ack"
 PROCESSED = "processed"
+BATCH_SIZE = "topology.batch.size"
 
 
 def ack_mode_of(plan: Plan, spout: str) -> object:
@@ -46,6 +47,35 @@ def early_ack_warnings(declaration: Declaration, plan: Plan, spout: str) -> Iter
                 f"ack() does not wait for rows that '{declared.id}' buffers for "
                 f"{'in_order' if sorts else 'its side input'}. Read what ack() removes in an earlier bolt"
             )
+
+
+def find_batch_steps(declaration: Declaration, plan: Plan, spout: str) -> list[str]:
+    """Return the first bolts below a spout at which one dead letter fails all rows of its batch."""
+    bolts = {declared.id: declared.snapshot.original for declared in declaration.components}
+    steps = []
+    reached = [spout]
+    for sender in reached:
+        for name, component in plan.components.items():
+            gets_rows = any(source.component == sender and not source.is_side for source in component.inputs)
+            if name in reached or name in steps or not gets_rows:
+                continue
+            # Without a bolt below, a batch that raises is split until the bad row is alone.
+            emits_batches = hasattr(bolts[name], "execute_batch") and bool(plan.downstream(name))
+            size = component.config.get(BATCH_SIZE) or plan.config.get(BATCH_SIZE)
+            if component.is_sql or (emits_batches and size != 1 and not isinstance(bolts[name], ManualBolt)):
+                steps.append(name)
+            elif not (component.waits and "window" in component.layout):  # a row is processed once a window has it
+                reached.append(name)
+    return steps
+
+
+def batch_fail_warnings(declaration: Declaration, plan: Plan, spout: str) -> Iterator[str]:
+    """Warn that `fail` also comes for the good rows in the batch of a bad one."""
+    if steps := find_batch_steps(declaration, plan, spout):
+        yield (
+            f"one bad row at or after {', '.join(map(repr, steps))} calls fail() for its whole batch. The other rows "
+            "have been processed, so do not requeue or discard rows in fail(), and rely on the dead letter instead"
+        )
 
 
 def ack_warnings(plan: Plan, name: str, component: object, defines_ack: bool) -> Iterator[str]:

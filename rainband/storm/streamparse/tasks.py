@@ -87,6 +87,7 @@ class StreamparseSpout(ForeignSpout):
         self.unheard = [name for name in ("ack", "fail") if getattr(kind, name) is getattr(components.Spout, name)]
         self.__ignores_fail__ = "fail" in self.unheard
         self._forwards_acks = kind.ack not in (components.Spout.ack, components.ReliableSpout.ack)
+        self._forwards_fails = "fail" not in self.unheard
 
     def open(self, context: TopologyContext) -> None:
         super().open(context)
