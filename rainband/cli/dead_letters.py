@@ -86,6 +86,7 @@ def advice_for_all(running: Running, component: str | None) -> list[str]:
     """A letter knows only the clock that its row has met, which may be further in the next run."""
     return [
         f"to keep all rows of {name}, set {lateness_setting(one)}"
+        + (", or hold the watermark in a bolt that gives them earlier times" if one.may_be_backdated else "")
         for name, one in running.statistics().components.items()
         if one.lateness_needed_s is not None and component in (None, name)
     ]

@@ -377,11 +377,13 @@ def given_up_before(now: Statistics, lately: Lately) -> Iterator[Finding]:
 def lateness_advice(component: ComponentStatistics) -> str:
     """The sentence that says how to keep a component's late rows, or ''."""
     if component.needs_event_time:
-        return "A time that a bolt sets cannot move the watermark. Give the spout an event_time function instead."
+        fix = "Give the spout an event_time function instead, or use a hold or lateness_s."
+        return f"A time that a bolt sets cannot move the watermark. {fix}"
     if component.lateness_needed_s is None:
         return "A replayed row is late if its window has closed." if component.got_replays else ""
     but = ", except replayed ones" if component.got_replays else ""
-    return f"{lateness_setting(component)} would have kept them{but}."
+    hold = " If a bolt gave them an earlier time, call hold_watermark there." if component.may_be_backdated else ""
+    return f"{lateness_setting(component)} would have kept them{but}.{hold}"
 
 
 def lateness_setting(component: ComponentStatistics) -> str:

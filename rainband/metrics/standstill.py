@@ -71,7 +71,7 @@ def waits_for_time(component: ComponentStatistics) -> bool:
     size, clock = component.state, component.event_clock
     return (
         clock is not None and clock.still_s >= STILL_S
-        and size is not None and size.windows + size.timers + size.tuples > 0
+        and size is not None and size.windows + size.timers - size.real_timers + size.tuples > 0
     )  # fmt: skip
 
 

@@ -129,6 +129,8 @@ class StateSize(Record, frozen=True):
     """The number of timers that are set."""
     tuples: int = 0
     """The number of tuples that `in_order` buffers until the watermark reaches them."""
+    real_timers: int = 0
+    """How many of the `timers` wait for the wall clock instead of the watermark."""
 
 
 class TaskCount(Record, frozen=True):

@@ -260,6 +260,8 @@ class ComponentStatistics(Record, frozen=True):
     letters_replayed: int = 0
     new_dead_letters: int | None = None
     """This version's dead letters, except replayed ones that failed again, or None from a Nimbus before 0.10.0."""
+    may_be_backdated: bool = False
+    """Whether it has late rows although no spout above has event times, as when a bolt gives them earlier times."""
 
 
 check_exports(TASK_MEASURES, "task", TaskStatistics)

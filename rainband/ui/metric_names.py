@@ -95,6 +95,7 @@ METRICS = {
     "component_state_bytes": ("gauge", "Estimated size of the state in a checkpoint"),
     "component_state_windows": ("gauge", "Open windows"),
     "component_state_timers": ("gauge", "Timers that are set"),
+    "component_state_real_timers": ("gauge", "Those of the timers that wait for the wall clock"),
     "component_state_tuples": ("gauge", "Tuples waiting for their event time"),
     **describe_exports("task"),
     "task_busy_ratio": ("gauge", "Share of the time in calls of user code"),

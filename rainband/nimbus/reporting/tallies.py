@@ -41,11 +41,15 @@ def lateness_needed_s(name: str, tallies: Mapping[str, Tally], plan: Plan) -> fl
     tally = tallies[name]
     if not tally.late or tally.late_by_s <= 0:
         return None
-    spouts = [one.id for one in plan.components.values() if one.dated and name in plan.downstream(one.id)]
-    disorders = [tallies[spout].late_by_s for spout in spouts if spout in tallies]
+    disorders = [tallies[spout].late_by_s for spout in dated_spouts(name, plan) if spout in tallies]
     lateness_s = plan.components[name].lateness_s
     needed_s = max([lateness_s + (0.0 if got_replays(name, tallies, plan) else tally.late_by_s), *disorders])
     return float(math.ceil(needed_s)) if lateness_s < needed_s < math.inf else None
+
+
+def dated_spouts(name: str, plan: Plan) -> list[str]:
+    """The spouts with event times above a component."""
+    return [spout.id for spout in plan.components.values() if spout.dated and name in plan.downstream(spout.id)]
 
 
 def got_replays(name: str, tallies: Mapping[str, Tally], plan: Plan) -> bool:
@@ -72,6 +76,7 @@ def with_tallies(statistics: Statistics, tallies: Mapping[str, Tally], plan: Pla
             late=tally.late,
             lateness_needed_s=needed_s,
             needs_event_time=bool(tally.late) and any(name in plan.downstream(bolt) for bolt in setting_times),
+            may_be_backdated=bool(tally.late) and not dated_spouts(name, plan),
             got_replays=got_replays(name, tallies, plan),
             replays_late_for=waiting_from(name, plan) if tally.dead_letters else (),
             is_sql=plan.components[name].is_sql,

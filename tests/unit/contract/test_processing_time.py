@@ -18,6 +18,8 @@ from rainband import (
     run_bolt,
 )
 from rainband.local import engine
+from rainband.metrics.health import lateness_advice
+from rainband.nimbus.reporting.tallies import waiting_from
 from rainband.sources import IterableSpout, PushSource
 from rainband.worker.surroundings import Surroundings
 
@@ -188,6 +190,34 @@ def test_rows_from_real_timers_get_the_current_time(cluster, has_ended):
         put(running)
     cluster.advance(5.6)
     assert running.emitted("b1") == [(0, 1), (2, 2), (4, 2)]
+
+
+def test_a_real_timer_is_counted_but_waits_for_no_watermark(cluster):
+    running = cluster.submit(chain(Metronome(3600), spout=PushSource(outputs=FIELDS, event_time="at")))
+    cluster.advance(0.1)
+    put(running)
+    for _ in range(2):
+        cluster.advance(11)
+        now = running.statistics()
+    assert (now.components["b0"].state.timers, now.standstill) == (1, "")
+
+
+def test_the_advice_on_backdated_rows_names_the_hold_and_the_lateness(cluster):
+    class Backdate(Metronome):
+        def on_real_timer(self, at, name):
+            self.emit(self.key, time=at - self.every_s)
+
+    running = cluster.submit(chain(Backdate(6), Count()))
+    cluster.advance(0.1)
+    put(running)
+    cluster.advance(7)
+    assert lateness_advice(running.statistics().components["b1"]) == (
+        "lateness_s = 5 would have kept them. If a bolt gave them an earlier time, call hold_watermark there."
+    )
+
+
+def test_a_replay_is_not_called_late_for_a_bolt_with_only_real_timers():
+    assert waiting_from("rows", chain(Metronome(), Count()).plan) == ("b1",)
 
 
 def test_trace_finds_a_row_that_a_timer_has_emitted(cluster):
