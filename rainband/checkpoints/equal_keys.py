@@ -19,9 +19,9 @@ from rainband.checkpoints.files import SalvagedRows, SavedRows
 from rainband.checkpoints.losses import state_mismatch
 from rainband.checkpoints.mapping import NOWHERE, StateMapping
 from rainband.checkpoints.parts import stored_records
+from rainband.fingerprints.classes import is_fixed_module
 from rainband.records.checkpoints import Checkpoint
 from rainband.state import pickles
-from rainband.state.fingerprints import is_fixed_module
 from rainband.state.keys import PIECES, TIMER_PARTS
 from rainband.state.list_edits import is_edited
 

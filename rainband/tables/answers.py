@@ -25,7 +25,8 @@ import msgspec
 
 from rainband import InvalidTopology, TopologyContext, Tuple, UsageError
 from rainband.buckets import find_other_spelling
-from rainband.tables.constants import makings_of
+from rainband.fingerprints.callees import fingerprint_callees
+from rainband.fingerprints.constants import makings_of
 
 ANSWERS_MB = 1024.0
 BUSY_S = 10.0
@@ -33,7 +34,8 @@ SETUP = """
     PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA wal_autocheckpoint = 32;
     PRAGMA journal_size_limit = 131072;
     CREATE TABLE IF NOT EXISTS answers (input BLOB UNIQUE, at REAL, answer BLOB);
-    CREATE TABLE IF NOT EXISTS heirs (version BLOB PRIMARY KEY, fingerprint BLOB)"""
+    CREATE TABLE IF NOT EXISTS heirs (version BLOB PRIMARY KEY, fingerprint BLOB);
+    CREATE TABLE IF NOT EXISTS callees (prefix BLOB, name TEXT, digest TEXT, UNIQUE (prefix, name, digest))"""
 USED = """
     SELECT (page_count - freelist_count) * page_size FROM pragma_page_count, pragma_freelist_count, pragma_page_size"""
 DROP_OLDEST = "DELETE FROM answers WHERE rowid <= (SELECT min(rowid) + (max(rowid) - min(rowid)) / 10 FROM answers)"
@@ -47,6 +49,7 @@ class KeptAnswers:
     """
 
     fingerprint = b""  # also in a step that 0.3.0 has pickled
+    callees: Mapping[str, str] = {}
 
     def __init__(self, directory: Any, size_mb: Any, function: object) -> None:
         """Raises InvalidTopology."""
@@ -58,6 +61,7 @@ class KeptAnswers:
         self.bytes_max = size_mb * 1e6
         self.version = self.prefix = _hash_of(_older_makings(function))
         self.fingerprint = _hash_of(makings_of(function))
+        self.callees = fingerprint_callees(function)
 
     def open(self, context: TopologyContext) -> None:
         """Raises UsageError."""
@@ -73,6 +77,7 @@ class KeptAnswers:
             self.database = sqlite3.connect(path, timeout=BUSY_S, isolation_level=None, check_same_thread=False)
             self._set_up()
             self.prefix = self.version if self._is_heir() else self.fingerprint
+            self._report_changed_callees(path)
         except (OSError, sqlite3.Error) as error:
             raise UsageError(f"answers cannot be stored in {path}: {error}", "Give keep_answers another path") from None
 
@@ -91,6 +96,17 @@ class KeptAnswers:
         self.database.execute("INSERT OR IGNORE INTO heirs VALUES (?, ?)", (self.version, self.fingerprint))
         (heir,) = self.database.execute("SELECT fingerprint FROM heirs WHERE version = ?", (self.version,)).fetchone()
         return bool(heir == self.fingerprint)
+
+    def _report_changed_callees(self, path: Path) -> None:
+        """The answers are paid for, and the change may be harmless, so none is discarded."""
+        rows = [(self.prefix, name, digest) for name, digest in self.callees.items()]
+        self.database.executemany("INSERT OR IGNORE INTO callees VALUES (?, ?, ?)", rows)
+        query = "SELECT name FROM callees WHERE prefix = ? GROUP BY name HAVING count(*) > 1"
+        if changed := [f"{name}()" for (name,) in self.database.execute(query, (self.prefix,))]:
+            self.context.report_notice(
+                f"keep_answers reuses answers from before a change to {', '.join(changed)} or its constants, so they "
+                f"may be stale. None was discarded. To compute them again, stop the job and delete {path}"
+            )
 
     def close(self) -> None:
         with self.lock:

@@ -6,8 +6,8 @@ from msgspec import structs
 from kit.timed_rows import CONFIG, backlog, timed_cluster, timed_rows
 from rainband.client.review import review_deploy
 from rainband.client.savepoints import Adjustments
+from rainband.fingerprints.keys import fingerprint_function
 from rainband.streams import StreamBuilder
-from rainband.streams.fingerprints import fingerprint_function
 
 IMPORTS = "import functools, operator, os, re, time\n"
 

@@ -138,3 +138,21 @@ def test_wrong_options_are_refused():
     for options in ({"size": 0}, {"cache_miss_s": -1}, {"rate": -1}, {"keep_answers": True}):
         with pytest.raises(InvalidTopology, match=next(iter(options))):
             rows.enrich(by_key, on=int, **options)
+
+
+@pytest.mark.slow
+def test_a_changed_helper_gives_a_notice_and_discards_nothing(tmp_path):
+    def run(language):
+        names = {}
+        exec(f"def prompt(text): return '{language} ' + text\ndef ask(text): return prompt(text)", names)
+        builder = StreamBuilder("paid")
+        builder.source(["rain"]).map(names["ask"], name="ask", keep_answers=tmp_path).to("sink", Collect())
+        with cluster_to_kill_in() as cluster:
+            running = cluster.submit(builder.create_topology())
+            running.wait_drained(100)
+            return written(), [error.error for error in running.errors()]
+
+    assert run("French") == run("French") == ([("French rain",)], [])
+    rows, (notice,) = run("German")
+    assert rows == [("French rain",)]
+    assert "before a change to prompt()" in notice

@@ -40,7 +40,7 @@ def makings_of(function: Any) -> Iterator[object]:
         codes += [one for one in code.co_consts if isinstance(one, CodeType)]
         yield code.co_code, code.co_names, described(code.co_consts)
     names = sorted({name for code in codes for name in code.co_names})
-    variables = _variables_of(body, names)
+    variables = variables_of(body, names)
     variables += [pair for _, value in variables for pair in _named_attributes(value, names)]
     owner = getattr(function, "__self__", function)
     if not inspect.isroutine(owner) and not isinstance(owner, ModuleType):
@@ -50,7 +50,7 @@ def makings_of(function: Any) -> Iterator[object]:
     yield [(name, described(value)) for name, value in variables if isinstance(value, str) or name not in changed]
 
 
-def _variables_of(body: Any, names: list[str]) -> list[tuple[str, object]]:
+def variables_of(body: Any, names: list[str]) -> list[tuple[str, object]]:
     """The globals that a function names, the variables that it closes over, and its defaults."""
     if not hasattr(body, "__code__"):
         return []
