@@ -37,6 +37,7 @@ from rainband.topology.components import (
 )
 from rainband.topology.declared import Declaration, DeclaredComponent, EarlierForm, Snapshot, Subscription
 from rainband.topology.graph import Topology, log, with_name
+from rainband.topology.input_slips import warnings_of_inputs
 from rainband.topology.limits import CallLimits, Cost, Rate
 from rainband.topology.plan import StreamPlan
 from rainband.topology.retry_policy import check_options, pass_options
@@ -284,7 +285,8 @@ class TopologyBuilder:
             self._name, self._config, tuple(self._components), self._warnings_given, self._script, self._outline
         )
         topology = Topology(with_name(replace(declaration, earlier_forms=self._earlier_forms)))
-        for warning in [*warnings_of_risks(topology.plan), *warnings_of_slips(declaration, topology.plan)]:
+        slips = [*warnings_of_slips(declaration, topology.plan), *warnings_of_inputs(declaration)]
+        for warning in [*warnings_of_risks(topology.plan), *slips]:
             log.warning("%s: %s", topology.name, warning)
         return topology
 

@@ -142,6 +142,19 @@ class KafkaSpout(SourceSpout[Model]):
     def _overruled_settings(self) -> list[str]:
         return overruled_settings(self.settings, self.start, self.__group)
 
+    def _follows_output_of(self, sink: Any) -> str:
+        """A topic that is read by name is left out, because that loop is often deliberate."""
+        _, pattern = _topics(self.topic)
+        destination: Sequence[str] = sink.writes_to() if pattern and hasattr(sink, "writes_to") else []
+        if pattern is None or self.__end is not None or len(destination) != 3 or destination[1] != "Kafka":
+            return ""
+        topic, _, sink_servers = destination
+        written = getattr(sink, "settings", {}).get("bootstrap.servers", sink_servers)
+        read = self.reads_from()["server"]
+        is_shared = not set(read).isdisjoint(str(written).lower().replace(",", " ").split())
+        is_same_secret = not read and not written and self.secret == getattr(sink, "secret", "")
+        return f"the topic {topic}" if (is_shared or is_same_secret) and topic and pattern.match(topic) else ""
+
     def as_table(self, is_only_reader: bool) -> tuple[Self, Deletions]:
         spout, fields = copy(self), tuple([name for name in self.default_fields() if name not in self.__metadata])
         if is_only_reader:

@@ -1,0 +1,46 @@
+"""Warnings about what a spout reads: times without a year, and the topology's own output."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from functools import partial
+from typing import Any
+
+from rainband.topology.components import Sink
+from rainband.topology.declared import Declaration
+from rainband.topology.event_times import EventTime
+from rainband.topology.slips import user_classes, warning_for
+
+YEAR_DIRECTIVES = frozenset("YyGcxDF")
+
+
+def warnings_of_inputs(declaration: Declaration) -> Iterator[str]:
+    for declared in declaration.components:
+        spout = declared.snapshot.original
+        for slip, text in _find_slips(spout, declaration) if declared.kind == "spout" else ():
+            warning = f"spout '{declared.id}': {text}"
+            yield from warning_for(spout, slip, warning) if user_classes(spout) else [warning]
+
+
+def _find_slips(spout: Any, declaration: Declaration) -> Iterator[tuple[str, str]]:
+    """The name and the text of each warning."""
+    event_time = getattr(spout, "event_time", None)
+    while type(event_time) is partial and event_time.args:  # as streams wrap it
+        event_time = event_time.args[0]
+    formats = [event_time.format if isinstance(event_time, EventTime) else None, getattr(spout, "_time_format", None)]
+    for format in filter(None, dict.fromkeys(formats)):
+        if YEAR_DIRECTIVES.isdisjoint(re.findall("%[EO]?(.)", format)):
+            text = (
+                f"the time format {format!r} has no year, so all times are in 1900. Rows from February 29 are "
+                "dead-lettered, and those after New Year are late. Add the year to the data, and %Y to the format"
+            )
+            yield "no-year", text
+    for declared in declaration.components if hasattr(spout, "_follows_output_of") else ():
+        sink = declared.snapshot.original
+        if isinstance(sink, Sink) and (place := spout._follows_output_of(sink)):
+            text = (
+                f"it also reads {place}, to which '{declared.id}' writes. No row is lost, but rows may circle "
+                "without end. Write to a place that the spout does not read"
+            )
+            yield "own-output", text
