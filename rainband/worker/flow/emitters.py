@@ -7,7 +7,6 @@ An emit never blocks. If the target has no room, the tuple waits in its overflow
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Callable, Iterable, Sequence
 from math import inf, isfinite
 from typing import Any, Final, Union, cast
@@ -32,6 +31,7 @@ from rainband.worker.flow.spout_turns import EmitClock, Turn, position_of_time, 
 from rainband.worker.flow.targets import Target
 from rainband.worker.flow.task_runner import RowTaker
 from rainband.worker.flow.task_setup import TaskSetup
+from rainband.worker.flow.threads import is_in_user_thread
 
 OUTSIDE: Final = "emit was called outside a callback"
 OUTSIDE_FIX: Final = (
@@ -40,7 +40,6 @@ OUTSIDE_FIX: Final = (
 )
 BACKGROUND: Final = "emit was called outside a callback, by a background task or thread. Its tuple was not sent"
 BACKGROUND_FIX: Final = "Wait for that work in the callback, and emit there, not from your own threads or tasks"
-OWN_THREADS: Final = "rainband-"  # the names of rainband's own threads begin with this
 EMITS_MAX: Final = 1 << 20  # per call of a spout, because no tuple leaves memory before the call returns
 NOT_GIVEN: Final = object()
 Anchors = Union[Iterable[object], Tuple, None]
@@ -114,10 +113,7 @@ class Emitter:
         """Raises EmitRefused outside a callback, and in threads that user code has started."""
         if not self.active:
             # No tuple is being processed, so nobody could track what is emitted, or repeat it after a crash.
-            thread = threading.current_thread()
-            if thread is threading.main_thread() or thread.name.startswith(OWN_THREADS):
-                raise EmitRefused(OUTSIDE, OUTSIDE_FIX)
-            raise self.refuse_background_emit()
+            raise self.refuse_background_emit() if is_in_user_thread() else EmitRefused(OUTSIDE, OUTSIDE_FIX)
         if self.check_thread is not None:
             self.check_thread()
 

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Iterator
 from typing import Any
+from weakref import WeakSet
 
 from rainband.clock import Clock
 from rainband.worker.offloop.call import CURRENT_CALL, CallResults, OffLoopCall, run_call
@@ -46,6 +47,17 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         self.virtual = clock
         self.ahead = 0.0
         self.threads = 0
+        self.work_timers: WeakSet[asyncio.TimerHandle] = WeakSet()  # set by calls that may emit, or by their tasks
+
+    def call_at(self, *args: Any, **options: Any) -> asyncio.TimerHandle:  # type: ignore[override]
+        timer = super().call_at(*args, **options)
+        if (call := CURRENT_CALL.get()) is not None and call.owner.emits:
+            self.work_timers.add(timer)
+        return timer
+
+    def has_work_timer(self, until: float) -> bool:
+        timers = [timer for timer in self._scheduled if timer in self.work_timers]  # type: ignore[attr-defined]
+        return any(timer.when() <= until and not timer.cancelled() for timer in timers)
 
     def run_in_executor(  # type: ignore[override]
         self, executor: Any, func: Callable[..., Any], *args: Any
@@ -156,14 +168,9 @@ class VirtualCallRunner:
         """Give the tasks that have outlived their calls up to BACKGROUND_S, so that a test sees what they emit."""
         end = self.loop.time() + BACKGROUND_S
         for _ in range(STEPS_MAX):
-            if self.tasks or not self._has_background_timer(end):
+            if self.tasks or not self.loop.has_work_timer(end):
                 break
             self.loop.skip()
-
-    def _has_background_timer(self, end: float) -> bool:
-        timers = self.loop._scheduled  # type: ignore[attr-defined]
-        calls = [timer._context.get(CURRENT_CALL) for timer in timers if timer.when() <= end and not timer.cancelled()]
-        return any(call is not None and call.owner.emits for call in calls)
 
     def deadline(self) -> float:
         return self.loop.next_due() - self.loop.ahead

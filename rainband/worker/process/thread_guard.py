@@ -11,7 +11,8 @@ from collections.abc import Iterable
 from functools import partial
 from threading import get_ident
 
-from rainband.worker.flow.emitters import OWN_THREADS, Emitter
+from rainband.worker.flow.emitters import Emitter
+from rainband.worker.flow.threads import OWN_THREADS
 from rainband.worker.offloop.emits import runs_off_loop
 from rainband.worker.tasks.local_task import LocalTask
 
