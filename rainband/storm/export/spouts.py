@@ -151,6 +151,9 @@ class RowFeed:
     def wall(self) -> float:
         return SystemClock().wall()
 
+    def arrival_clock(self) -> None:
+        return None
+
     def room(self) -> int:
         return BATCH_ROWS
 
