@@ -1,5 +1,6 @@
 """The work for a row or a file does not grow with the size of a job. Work is counted in lines of Python that ran."""
 
+import asyncio
 import sys
 from contextlib import contextmanager
 from types import SimpleNamespace
@@ -11,7 +12,9 @@ from kit.bench import Bench
 from kit.waiting import Events, count_below, run_with_trouble
 from rainband import (
     AsofJoinBolt,
+    Bolt,
     LatestJoinBolt,
+    ListState,
     LocalCluster,
     Sessions,
     StatefulBolt,
@@ -292,6 +295,58 @@ def test_checkpoints_serialize_only_the_waiting_tuples_near_a_change(monkeypatch
         source.end()
         running.wait_drained(60)
     assert SEEN == list(range(24))
+
+
+class Forward(AfterTable):
+    outputs = ("number",)
+
+    def execute(self, tup):
+        self.emit([tup["row"].number])
+
+
+class Slow(Bolt):
+    outputs = ("number",)
+    max_in_flight = 1
+
+    async def execute(self, tup):
+        await asyncio.sleep(0.05)
+        self.emit(tup.values)
+
+
+class Collect(StatefulBolt):
+    numbers = ListState()
+
+    def execute(self, tup):
+        self.numbers.append(tup["number"])
+
+
+@pytest.mark.slow
+def test_tuples_that_have_waited_keep_their_records_and_their_order_until_they_are_executed(monkeypatch):
+    monkeypatch.setattr(waiting_records, "CHUNK_TUPLES", 4)
+    source = PushSource(outputs=["row"])
+    config = {"topology.pickle.types": [f"{__name__}:Pickled"], "topology.executor.receive.buffer.size": 16}
+    builder = TopologyBuilder("released", config)
+    builder.set_spout("rows", source)
+    builder.set_spout("table", Table(0))
+    builder.set_bolt("forward", Forward()).global_grouping("rows").global_grouping("table")
+    builder.set_bolt("slow", Slow()).global_grouping("forward")
+    builder.set_bolt("list", Collect()).global_grouping("slow")
+    with LocalCluster(virtual_clock=True, check_values=False) as cluster:
+        running = cluster.submit(builder.create_topology())
+        for number in range(200):
+            source.put([Pickled(number)])
+        cluster.advance(2)
+        monkeypatch.setattr(AfterTable, "is_ready", True)
+        Pickled.times = 0
+        cluster.advance(3)
+        assert 0 < running.statistics().components["forward"].emitted < 150
+        assert Pickled.times < 20
+        source.put([Pickled(200)])
+        cluster.advance(1.1)
+        cluster.kill_worker()
+        source.end()
+        running.wait_drained(60)
+        assert running.state("list")["numbers"] == list(range(201))
 
 
 def head_of(entry):
