@@ -30,7 +30,9 @@ STEPS: Mapping[str, str] = {
     "drop_duplicates deduplicate unique": f"{KEYED}.first()",
     "reduce fold reduce_by_key aggregate_by_key": f"{KEYED}.aggregate(0, lambda total, element: total + 1)",
     "count_by_key": f"{KEYED}.count()",
-    "tumbling_window count_window final": f"{WINDOW}.count()",
+    "count_final": f"{KEYED}.count().final()",
+    "fold_final reduce_final": f"{KEYED}.aggregate(0, lambda total, element: total + 1).final()",
+    "tumbling_window count_window": f"{WINDOW}.count()",
     "window_all": "stream.window(Tumbling(60), lateness_s=0).count()",
     "hopping_window": f"{KEYED}.window(Sliding(60, every_s=10), lateness_s=0).count()",
     "session_window": f"{KEYED}.window(Sessions(gap_s=60), lateness_s=0).count()",
@@ -43,7 +45,7 @@ STEPS: Mapping[str, str] = {
     "to_pandas": "run_stream(stream).to_pandas()",
 }
 # Steps with similar names give other results, so none is suggested.
-NO_EQUIVALENT = "collect count_final current fold_final join_asof join_window sliding_window update".split()
+NO_EQUIVALENT = "collect current join_asof join_window sliding_window update".split()
 MIGRATION = 'No step gives the same results: see "Migrate from Quix Streams, bytewax, Pathway or Faust" in the manual'
 IN_WINDOWS: Mapping[str, str] = {"reduce fold agg": f"{WINDOW}.aggregate(0, lambda total, element: total + 1)"}
 SOURCES = "dataframe input new_stream topic from_source add_source read".split()

@@ -18,10 +18,12 @@ from rainband.streams.functions import argument_type, function_of, needs_loop, r
 from rainband.streams.hints import KEYED, code_for, no_such_step
 from rainband.streams.keyed import EarlyWindows, KeyedStream, WindowedStream, no_key
 from rainband.streams.sides import Latest, SideOptions, step_with_side
+from rainband.streams.stateful import Running
 from rainband.streams.steps import SOURCE, Address, BatchOptions, Calls, Head, Options, Read, Shape, Step, Write
 from rainband.streams.traits import BRANCHES, CONSUMES, MAPS, PASSES_ON, Order, Traits
 from rainband.streams.writing import describe_dump_difference
 from rainband.tables.cache import CACHE_ROWS, CACHE_S
+from rainband.topology.finals import FINAL
 from rainband.topology.inspection import is_async
 from rainband.windows import Aligned
 
@@ -215,6 +217,27 @@ class Stream(Generic[T]):
         The results have the key None, and no key column. `early_s` works as in `KeyedStream.window`.
         """
         return self.key_by(no_key).window(kind, in_seconds(lateness_s), early_s=in_seconds(early_s))
+
+    def final(self) -> Stream[T]:
+        """Emit only the last result of each key's aggregate, when the input ends. Call it directly on the aggregate.
+
+        A run that continues from stored state emits only the keys that have changed since their last final result.
+
+        >>> words = StreamBuilder("words").source(["rain", "sun", "rain"])
+        >>> sorted(run_stream(words.key_by(str).count().final()))
+        [('rain', 2), ('sun', 1)]
+        """
+        bolts = [getattr(step, "bolt", None) for step in self.steps]
+        if len(bolts) > 1 or not isinstance(bolts[0], Running):
+            if getattr(bolts[0], "window", None) is not None:
+                fix = 'Leave it out: a window emits one result, when it closes. With early_s, use filter("is_final")'
+            else:
+                fix = "Write, for example, key_by(...).count().final(), and put other steps after it"
+            raise InvalidTopology("final() must directly follow an aggregate without a window", fix)
+        for step in self.builder._steps:
+            if step.method == FINAL and step.inputs == self.steps:
+                return Stream(self.builder, step)
+        return self._passed_on(FINAL, f"{self.steps[0].label}.final", PASSES_ON)
 
     def enrich(
         self,

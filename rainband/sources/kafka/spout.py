@@ -155,6 +155,10 @@ class KafkaSpout(SourceSpout[Model]):
         is_same_secret = not read and not written and self.secret == getattr(sink, "secret", "")
         return f"the topic {topic}" if (is_shared or is_same_secret) and topic and pattern.match(topic) else ""
 
+    @property
+    def _is_endless(self) -> bool:
+        return self.__end is None and super()._is_endless
+
     def as_table(self, is_only_reader: bool) -> tuple[Self, Deletions]:
         spout, fields = copy(self), tuple([name for name in self.default_fields() if name not in self.__metadata])
         if is_only_reader:
