@@ -2,8 +2,7 @@
 
     python -m benchmarks failover [--only host,leader] [--rounds 1]
 
-The figures are those of the worst source, and for the stateless job also of the other two. They belong in the table
-of docs/reference/operations/failures.md.
+The figures are those of the worst source, and for the stateless job also of the other two.
 """
 
 from __future__ import annotations
