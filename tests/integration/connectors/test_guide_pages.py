@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 from contextlib import closing, contextmanager
 
 import pytest
@@ -56,6 +57,34 @@ def test_the_kafka_job_of_the_readme(broker, tmp_path):
         consumer.assign([TopicPartition("readme-sales", 0, 0)])
         rows = [json.loads(message.value()) for message in consumer.consume(2, timeout=30)]
     assert [(row["key"], row["start"], row["value"]) for row in rows] == [("tea", 0, 800), ("tea", 60, 200)]
+
+
+def test_tracing(broker, tmp_path):
+    from confluent_kafka import Consumer, Producer, TopicPartition
+
+    trace_id, first_span_id = "ab" * 16, "cd" * 8
+    for topic in "traced-orders", "traced-invoices":
+        broker.create_topic(topic, 1)
+    producer = Producer({"bootstrap.servers": broker.servers})
+    for headers in {"traceparent": f"00-{trace_id}-{first_span_id}-01", "other": b"\xff", "empty": None}, None:
+        producer.produce("traced-orders", '{"cents": 100}', headers=headers)
+    assert producer.flush(30) == 0
+    example = ROOT / "examples" / "traced_invoices.py"
+    done = Reader(tmp_path).run(f"rainband local {example} --bounded -- {broker.servers} traced-orders traced-invoices")
+    assert done.returncode == 0, done.stderr
+
+    spans = map(json.loads, re.findall(r"^\{$.*?^\}$", done.stdout, re.MULTILINE | re.DOTALL))
+    by_name = {span["name"]: span for span in spans if span["context"]["trace_id"] == f"0x{trace_id}"}
+    assert by_name["add_tax"]["parent_id"] == f"0x{first_span_id}"
+    assert by_name["add_total"]["parent_id"] == by_name["add_tax"]["context"]["span_id"]
+    with closing(Consumer({"bootstrap.servers": broker.servers, "group.id": "tracing"})) as consumer:
+        consumer.assign([TopicPartition("traced-invoices", 0, 0)])
+        continued, new = sorted(consumer.consume(2, timeout=30), key=lambda message: -len(message.headers()))
+    assert json.loads(continued.value()) == {"cents": 100, "tax": 20, "total": 120}
+    last_span_id = by_name["add_total"]["context"]["span_id"].removeprefix("0x")
+    traceparent = f"00-{trace_id}-{last_span_id}-01".encode()
+    assert dict(continued.headers()) == {"traceparent": traceparent, "other": b"\xff", "empty": None}
+    assert trace_id.encode() not in dict(new.headers())["traceparent"]
 
 
 def test_backfill(broker, tmp_path):
