@@ -18,7 +18,7 @@ from kit import queries, waiting
 from kit.connectors import read_bounded, until
 from kit.reading import keeping, kept
 from kit.registry import Registry
-from rainband import Bolt, LocalCluster, State, StatefulBolt
+from rainband import Bolt, LocalCluster, State, StatefulBolt, Tumbling
 from rainband.connections.kafka import committed_offsets
 from rainband.formats import Avro, Json, Protobuf
 from rainband.formats.schemas import message_encoder
@@ -95,6 +95,68 @@ def test_a_function_of_the_row_replaces_the_timestamps(broker, cluster, kind):
     waiting.WRITTEN.clear()
     cluster.submit(builder.create_topology()).wait_until(lambda _: len(waiting.written()) == 2, 60)
     assert waiting.written() == [(60,), (120,)]
+
+
+def open_transaction(topic, value):
+    producer = Producer(topic.settings | {"transactional.id": uuid4().hex, "transaction.timeout.ms": 600_000})
+    producer.init_transactions(60)
+    producer.begin_transaction()
+    producer.produce(topic.name, json.dumps(value), partition=0)
+    assert producer.flush(30) == 0
+    return producer
+
+
+def count_in_stream(topic):
+    builder = StreamBuilder("counts")
+    spout = topic.spout(["at"], event_time="at")
+    spout.idle_s = 2
+    windows = builder.source(spout).key_by(lambda row: 0).window(Tumbling(5), lateness_s=0).count()
+    windows.map(lambda result: result.value).to("written", waiting.Written())
+    return builder.create_topology()
+
+
+def count_in_sql(topic):
+    from rainband.sql import Query
+
+    return Query(f"""
+        CREATE TABLE orders ("at" TIMESTAMP, WATERMARK FOR "at" AS "at") WITH (
+            connector = 'kafka', topic = '{topic.name}', servers = '{topic.servers}', idle_s = 2);
+        SELECT count(*) FROM TUMBLE(orders, "at", INTERVAL 5 SECOND)
+        GROUP BY window_start, window_end""").topology()
+
+
+@pytest.mark.parametrize(("make", "partitions"), [(count_in_stream, 1), (count_in_sql, 2)])
+def test_rows_behind_an_open_transaction_are_not_late(broker, cluster, make, partitions):
+    def row_at(second):
+        return json.dumps({"at": f"2026-03-04T10:00:{second:02}Z"})
+
+    topic = Topic(broker, partitions)
+    topic.send([row_at(1)], partition=0)
+    producer = open_transaction(topic, json.loads(row_at(2)))
+    topic.send([row_at(3)], partition=0)
+    topic.send([row_at(4), row_at(30)], partition=partitions - 1)
+    running = cluster.submit(make(topic))
+
+    def findings():
+        return " ".join([finding.text for finding in running.statistics().health.findings])
+
+    until(lambda: f"partition {topic.name}-0, which is behind an open transaction" in findings(), findings)
+    producer.abort_transaction(30)
+    until(lambda: running.statistics().acked == 4 and "transaction" not in findings(), running.statistics)
+    assert running.statistics().late == 0
+
+
+def test_the_table_of_a_lookup_has_caught_up_before_an_open_transaction(broker, cluster):
+    topic = Topic(broker)
+    topic.send([1])
+    producer = open_transaction(topic, {"n": 2})
+    builder = StreamBuilder("lookup")
+    joined = builder.source([1, 2]).key_by(int).latest_join(builder.source(topic.spout()).key_by("n"))
+    joined.map(lambda pair: pair.right is not None).to("written", waiting.Written())
+    waiting.WRITTEN.clear()
+    cluster.submit(builder.create_topology()).wait_until(lambda _: len(waiting.written()) == 2, 60)
+    assert sorted(waiting.written()) == [(False,), (True,)]
+    producer.abort_transaction(30)
 
 
 @pytest.mark.parametrize("event_time", [None, "at", lambda row: row["at"] + 0])

@@ -28,7 +28,7 @@ RELATION = ord("R")
 FORK = re.compile(rb"^(\d+)\t(\w+/\w+)", re.MULTILINE)  # a line of a history: a timeline, and where it ended
 
 
-class PublicationMissing(psycopg.OperationalError):
+class PublicationMissing(psycopg.OperationalError):  # type: ignore[misc]
     """The log has a change from a time when the publication did not exist. Version 18 skips it with a warning."""
 
 

@@ -160,6 +160,9 @@ class RowFeed:
     def report(self, error: BaseException) -> None:
         report(error)
 
+    def await_hidden(self, partitions: dict[str, bool]) -> None:
+        pass
+
     def is_ahead(self, partition: str) -> bool:
         return False
 
