@@ -62,6 +62,23 @@ def release(function: Callable[[], object]) -> None:
         call_with_deadline(CLOSE_S, function)
 
 
+def denied_resource(error: Any) -> str:
+    """What an ACL was missing for, such as "TOPIC", "GROUP" or "TRANSACTIONAL_ID". It is "" for any other error."""
+    from confluent_kafka import KafkaError, KafkaException
+
+    cause = error.args[0] if isinstance(error, KafkaException) else error
+    name: str = cause.name() if isinstance(cause, KafkaError) else ""
+    return name.rpartition("_AUTHORIZATION_FAILED")[0]
+
+
+def poll_for_denied_group(consumer: Any) -> Any:
+    """The error of a consumer that may not use its group, or None. It comes only as an event, while calls time out."""
+    while (event := consumer.poll(0)) is not None:
+        if denied_resource(event.error()) == "GROUP":
+            return event.error()
+    return None
+
+
 def committed_offsets(consumer: Any, partitions: list[Any], timeout: float) -> list[Any]:
     """Like `consumer.committed`, but it also waits for a coordinator that is not ready. Raises KafkaException.
 
@@ -82,6 +99,8 @@ def committed_offsets(consumer: Any, partitions: list[Any], timeout: float) -> l
                     raise KafkaException(answer.error)
             return answers
         except KafkaException as error:
+            if error.args[0].code() == KafkaError._TIMED_OUT and (denial := poll_for_denied_group(consumer)):
+                raise KafkaException(denial) from None
             if error.args[0].code() not in transient or pauses_left <= 0:
                 raise
         pauses_left -= 1

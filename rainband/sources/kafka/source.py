@@ -372,7 +372,8 @@ class KafkaReader(Reader):
 
     def receive(self, messages: list[Any]) -> None:
         """Take messages, and the events that Kafka returns among them."""
-        kafka, self.end = self.source.kafka, None
+        kafka, end_before = self.source.kafka, self.end
+        self.end = None
         self.on_news(self.name)
         errors = list(map(kafka.Message.error, messages))
         if self.source.wanted.end is not None:
@@ -384,13 +385,15 @@ class KafkaReader(Reader):
             self.messages += compress(messages, map(not_, errors))
             self.end = None if errors[-1] is None else messages[-1].offset()
             return
+        self.end = end_before
         for message, error in zip(messages, errors, strict=True):
             if error is None:
                 self.messages.append(message)
                 self.end = None
             elif error.code() == kafka.KafkaError._PARTITION_EOF:
                 self.end = message.offset()
-            else:
+            elif error.code() != kafka.KafkaError.GROUP_AUTHORIZATION_FAILED:  # fetching needs no group
+                self.end = None
                 self.await_look()
                 self.refusal = error.str() if error.code() == kafka.KafkaError._AUTO_OFFSET_RESET else ""
                 self.error = None if self.refusal else ConnectionError(f"{self.name}: {error.str()}")

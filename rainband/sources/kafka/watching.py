@@ -11,7 +11,7 @@ from functools import partial
 from importlib import import_module
 from typing import Any, NamedTuple
 
-from rainband.connections.kafka import committed_offsets
+from rainband.connections.kafka import committed_offsets, denied_resource, poll_for_denied_group
 
 EARLIEST, LATEST, COMMITTED = "earliest", "latest", "committed"
 LOOK_S = 1.0
@@ -95,6 +95,7 @@ class Watcher(threading.Thread):
         self._matching: list[str] = []
         self._unlisted_s = 0.0
         self._needs_clients = True
+        self._is_group_denied = False
         self._committed: dict[str, int] = {}
 
     def run(self) -> None:
@@ -119,7 +120,8 @@ class Watcher(threading.Thread):
                 # A positive code is a broker's answer, such as a missing leader, so the login has worked.
                 self._needs_clients |= cause is not None and cause.code() < 0
                 why = cause.str() if cause else str(error)
-                self.problem = f"Kafka at {self.settings['bootstrap.servers']}: {self._last_error or why}"
+                why = self._describe_denied_group() if denied_resource(error) == "GROUP" else self._last_error or why
+                self.problem = f"Kafka at {self.settings['bootstrap.servers']}: {why}"
         if self.client is not None:
             if not self.problem:
                 self._commit()
@@ -209,14 +211,23 @@ class Watcher(threading.Thread):
             self._committed |= newest
             offsets = [self.kafka.TopicPartition(*topic_and_number(name), at) for name, at in newest.items()]
             self.client.commit(offsets=offsets, asynchronous=True)
-        self.client.poll(0)
+        self._is_group_denied |= poll_for_denied_group(self.client) is not None
+        if self._committed and self._is_group_denied:  # a spout that commits nothing needs no group
+            self._is_group_denied = False
+            self.errors.append(ConnectionError(f"Kafka: {self._describe_denied_group()}"))
 
     def _hear_commit(self, error: Any, partitions: list[Any]) -> None:
-        if error is not None:
+        if denied_resource(error) == "GROUP":
+            self._is_group_denied = True
+        elif error is not None:
             group = self.settings["group.id"]
             self.errors.append(
                 ConnectionError(f"cannot commit for {group!r}. Does it have other consumers? {error.str()}")
             )
+
+    def _describe_denied_group(self) -> str:
+        group = self.settings["group.id"]
+        return f"access to the consumer group '{group}' was denied. No rows are lost. Grant Read on it"
 
     def _hear_error(self, error: Any) -> None:
         if error.code() != self.kafka.KafkaError._ALL_BROKERS_DOWN:  # the error before it says why
