@@ -20,7 +20,7 @@ from rainband.streams import KeyedStream, Stream, StreamBuilder
 MIDNIGHT = 1_700_006_400
 BATCH_ROWS = 250  # so that SQL sees many batches
 TRICKLE_ROWS, TRICKLE_PER_S = 200, 100
-REST_S = 0.25
+REST_S = 1.25  # longer than the interval of checkpoints, so that the backlog is saved
 
 
 @dataclass(frozen=True)
@@ -79,10 +79,17 @@ class KafkaBacklog(Backlog):
     """Each source is a topic with four partitions."""
 
     broker: KafkaBroker
+    topics: list[str]
+
+    @classmethod
+    def create_topics(cls) -> None:
+        """Create those of the next job. Only the process that has started the broker can do so."""
+        cls.topics = [uuid.uuid4().hex for _ in range(2)]
+        for topic in cls.topics:
+            cls.broker.create_topic(topic, 4)
 
     def make_spout(self, rows: list[Row], event_time: str | None) -> Spout:
-        topic, servers = uuid.uuid4().hex, self.broker.servers
-        self.broker.create_topic(topic, 4)
+        topic, servers = self.topics.pop(), self.broker.servers
         producer = Producer({"bootstrap.servers": servers, "queue.buffering.max.messages": 0, "log_level": 0})
         for row in rows:
             producer.produce(topic, msgspec.json.encode(row), key=str(row.id))

@@ -66,6 +66,8 @@ def run_in_child(name: str, size: int, folder: str, parent: Connection) -> None:
 
 def measure(name: str, size: int) -> float:
     """As `run`, in a process that is killed if the job stalls."""
+    if JOBS[name].feed is KafkaBacklog:
+        KafkaBacklog.create_topics()
     receiver, sender = multiprocessing.Pipe(duplex=False)
     with tempfile.TemporaryDirectory(prefix="rainband-bench-") as folder, receiver, sender:
         child = multiprocessing.get_context("fork").Process(target=run_in_child, args=(name, size, folder, sender))
