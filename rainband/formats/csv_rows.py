@@ -167,11 +167,11 @@ class CsvDecoder:
                 self._keep_empty_texts(each, place, values, texts)
             converted.append(values)
         rows: list[Any] = list(zip(*converted, strict=True))
-        if self.fields.reads_records:
+        if self.fields._reads_records:
             keys = [None if place is None else self.names[place] for place in self.places]
             for index, cells in enumerate(zip(*columns, strict=True)):
                 record = {name: cell for name, cell in zip(self.names, cells, strict=True) if cell}
-                rows[index] = self.fields.with_record(rows[index], keys, record)
+                rows[index] = self.fields._with_record(rows[index], keys, record)
         for index, error in errors.items():
             rows[index] = error
         return self.fields.validated(rows)

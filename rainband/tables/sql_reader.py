@@ -70,7 +70,7 @@ class KeyReader:
         if table.of is not None:
             fields = Fields(of=table.of)
             fields.check_columns("it", names)
-            names = names if fields.has_before_validator else [names[place] for place in fields.wanted_in(names)]
+            names = names if fields._has_before_validator else [names[place] for place in fields._wanted_in(names)]
         self.names, selected = names, list(dict.fromkeys([*names, *keys]))
         self.stored = stored = sql.table(name, schema=schema or None)
         self.keys = key_columns(connection, stored, {key: kinds[key] for key in keys})

@@ -119,7 +119,7 @@ class Feed(Protocol):
         """Stop the watermark from waiting for a partition that has ended."""
 
     def await_hidden(self, partitions: dict[str, bool]) -> None:
-        """Keep these partitions from counting as idle, because they have rows that their server has not handed out.
+        """Keep `partitions` from counting as idle, because they have rows that their server has not handed out.
 
         Each says whether an open transaction is the reason. Unlike unread rows, these do not delay a join's table.
         """

@@ -42,14 +42,14 @@ class RowMaker:
     def wanted(self, relation: Relation) -> list[int]:
         """The places of the columns that the fields need."""
         if relation.wanted is None:
-            places = self.decoder.fields.wanted_in(relation.columns)
+            places = self.decoder.fields._wanted_in(relation.columns)
             relation.wanted = list(range(len(relation.columns))) if self.as_dict else places
         return relation.wanted
 
     def rows(self, changes: Sequence[Change]) -> list[Decoded]:
         rows: list[Decoded] = []
         for (relation, is_whole), run in groupby(changes, attrgetter("relation", "is_whole")):
-            if is_whole and not self.as_dict and not self.decoder.fields.has_before_validator:
+            if is_whole and not self.as_dict and not self.decoder.fields._has_before_validator:
                 rows += self._by_column(relation, list(run))
             else:
                 rows += [self.row(relation.name, each.op, is_whole, values_of(relation, each.cells)) for each in run]
