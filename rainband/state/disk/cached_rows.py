@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import deque
 from collections.abc import Callable, Iterator
 from functools import partial
@@ -186,7 +187,7 @@ class CachedRows(Rows):
         row_key: Any = row.key
         key = row_key[0] if self.ids.is_ambiguous(row_key) else row_key
         if key != self.large_key:
-            if size < 2 * sum(self.large_rows.values()):  # keys that grow together must not take turns
+            if size < 2.0 * math.fsum(self.large_rows.values()):  # keys that grow together must not take turns
                 return False
             self.large_key = key
             self.large_rows = {}
