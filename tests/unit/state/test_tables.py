@@ -174,7 +174,7 @@ def test_shared_state_has_one_value_and_is_changed_by_broadcast_tuples_only() ->
         bolt.rules.append("no returns")
     with shop.at("ann") as bolt:
         assert bolt.rules == ["no returns"]
-    with pytest.raises(StateRefused, match="only one task"), shop.at("ann") as bolt:
+    with pytest.raises(StateRefused, match="not broadcast"), shop.at("ann") as bolt:
         bolt.rules.append("none")
 
 
@@ -191,7 +191,7 @@ def test_values_in_shared_lists_and_maps_are_changed_by_broadcast_tuples_only() 
         bolt.steps[0].append(2)
         bolt.by_item["tea"].append(2)
     for name, place in (("steps", 0), ("by_item", "tea")):
-        with pytest.raises(StateRefused, match="only one task"), prices.at("ann") as bolt:
+        with pytest.raises(StateRefused, match="not broadcast"), prices.at("ann") as bolt:
             getattr(bolt, name)[place].append(3)
     with prices.at("ann") as bolt:
         assert (bolt.steps[0], bolt.by_item["tea"]) == ([1, 2], [1, 2])
