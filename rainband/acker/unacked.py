@@ -15,6 +15,7 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 from rainband.acker.pending import COUNTER_BITS, INCARNATION_BITS, INDEX_MAX
+from rainband.acker.tree import roots_behind
 
 FIRST_LABEL: Final = INDEX_MAX << (COUNTER_BITS + INCARNATION_BITS)  # no task tracks these roots
 POSITION_BITS: Final = 30
@@ -27,6 +28,17 @@ SavedRuns = dict[int, list[tuple[int, Roots]]]
 def first_label(task: int, in_batches: bool) -> int:
     """Return the label of the first tuple in a task's saved input or batches. The others count up from it."""
     return FIRST_LABEL | (2 * task + in_batches) << POSITION_BITS
+
+
+def runs_of(anchors: list[object]) -> list[tuple[int, Roots]]:
+    """The length and the roots of each run of consecutive tuples with the same anchor."""
+    runs: list[tuple[int, Roots]] = []
+    start = 0
+    for end in range(1, len(anchors) + 1):
+        if end == len(anchors) or anchors[end] is not anchors[start]:
+            runs.append((end - start, roots_behind(anchors[start])))
+            start = end
+    return runs
 
 
 class RootReport(NamedTuple):
@@ -47,8 +59,8 @@ class UnackedRows:
         self.last_roots: dict[int, int] = {}  # at each snapshot that is not confirmed
         self.confirmed = -1
         self.last_covered = 0  # the last root in that checkpoint
-        self.saved: dict[int, Roots] = {}  # the rows behind each tuple in that checkpoint, by label
-        self.restored: dict[int, Roots] | None = None  # the same for the checkpoint that began this generation
+        self.saved: dict[int, list[Roots]] = {}  # the rows behind each tuple in that checkpoint, by first label
+        self.restored: dict[int, Roots] | None = None  # by label, for the checkpoint that began this generation
         self.fruitless_checkpoints = 0  # in a row
 
     def take_snapshot(self, number: int) -> None:
@@ -66,10 +78,16 @@ class UnackedRows:
         unfinished = self.read_reports(number)
         # A new instance may have repeated the row of a restored tuple, which still needs what `ack` would remove.
         if UNKNOWN_ROW not in unfinished:
-            for root in [root for root in self.message_ids if root <= self.last_covered and root not in unfinished]:
-                verdicts = failed if root in self.dead_lettered else acked
-                verdicts.append(self.message_ids.pop(root))
-                self.dead_lettered.discard(root)
+            remaining: dict[int, object] = {}
+            for root, message_id in self.message_ids.items():
+                if root > self.last_covered or root in unfinished:
+                    remaining[root] = message_id
+                elif self.dead_lettered and root in self.dead_lettered:
+                    self.dead_lettered.remove(root)
+                    failed.append(message_id)
+                else:
+                    acked.append(message_id)
+            self.message_ids = remaining
         self.fruitless_checkpoints = 0 if acked or failed or not self.message_ids else self.fruitless_checkpoints + 1
         return acked, failed
 
@@ -82,12 +100,14 @@ class UnackedRows:
                 self.dead_lettered.update(self.resolve(tuple(report.dead_lettered)))
             if report.number == number:
                 for label, runs in report.saved.items():
+                    by_position: list[Roots] = []
                     for length, roots in runs:
-                        rows = self.resolve(roots)
-                        unfinished.update(rows)
-                        for position in range(length if rows else 0):
-                            self.saved[label + position] = rows
-                        label += length
+                        rows = roots if len(roots) == 1 and roots[0] in self.message_ids else self.resolve(roots)
+                        for root in rows:
+                            unfinished.add(root)
+                        for _ in range(length):
+                            by_position.append(rows)
+                    self.saved[label] = by_position
         self.reports = [report for report in self.reports if report.number > number]
         return unfinished
 
@@ -106,7 +126,9 @@ class UnackedRows:
         if number != self.confirmed:
             self.confirmed = -1
             self.last_covered = 0
-        self.restored = self.saved if number == self.confirmed else None
+        self.restored = None
+        if number == self.confirmed:
+            self.restored = {first + at: rows for first, saved in self.saved.items() for at, rows in enumerate(saved)}
         self.reports = []
         self.last_roots = {}
         return [self.message_ids.pop(root) for root in list(self.message_ids) if root > self.last_covered]

@@ -6,14 +6,13 @@ spout finishes its part only when it has all reports, so it has them for every c
 
 from __future__ import annotations
 
-from itertools import groupby
 from operator import attrgetter
 from typing import Final
 
 import msgspec
 
-from rainband.acker.tree import Tree, TreeGroup, roots_behind, stand_in_for
-from rainband.acker.unacked import RootReport, SavedRuns, first_label
+from rainband.acker.tree import Tree, TreeGroup, stand_in_for
+from rainband.acker.unacked import RootReport, SavedRuns, first_label, runs_of
 from rainband.checkpoints.snapshot import Snapshot
 from rainband.errors import WireError
 from rainband.topology.spout_acks import spouts_awaiting_processing
@@ -77,7 +76,7 @@ class RootReports:
     def add_saved(self, task: int, tups: list[Tuple], in_batches: bool) -> None:
         if self.wiring.plan.component_of[task] in self.wiring.awaited_bolts:
             runs = self.report.saved.setdefault(first_label(task, in_batches), [])
-            runs += [(len(list(run)), roots_behind(anchor)) for anchor, run in groupby(tups, attrgetter("_anchor"))]
+            runs += runs_of(list(map(attrgetter("_anchor"), tups)))
 
     def send_if_complete(self, snapshot: Snapshot) -> None:
         if self.is_sent or not snapshot.awaited_barriers.isdisjoint(self.flusher.outboxes):
