@@ -30,9 +30,7 @@ class SystemClock:
     """The machine's clocks."""
 
     now = staticmethod(time.monotonic)  # a turn reads it several times, and a method would take three times as long
-
-    def wall(self) -> float:
-        return time.time()
+    wall = staticmethod(time.time)
 
     def since_boot(self) -> float:
         """Seconds since the machine was started, including sleep. The same in all its processes."""
