@@ -21,6 +21,7 @@ nothing here depends on bolts.
 A fixed set of types travels, and the receiver gets exactly what was sent. Five functions of `packing.py` have twins
 in C (`packing.h`), which `setup.py` lets mypyc call in their place. So they cost no Python call, and need no module of
 their own. The C decoder uses recent short texts again, which saves their memory and their hashes.
+Rows of streams that carry a whole tuple are flattened, so that they are packed too (`wrapped_rows.py`).
 `topology/prefetching.h` is such a twin, too: while a bolt runs, it has the processor load the next tuples of the inbox.
 
 A *link* numbers its frames and keeps them until they are confirmed (`link_sender.py`), and asks for missing ones

@@ -26,7 +26,10 @@ def topology(folder: str):
     builder = StreamBuilder("job", {"topology.workers": 4, "topology.spout.wait.ms": 50}, parallelism=4)
     spout = FileSpout(f"{folder}/rows.jsonl", outputs=["item", "at"], event_time="at", follow=True)
     spout.idle_s = 3600
-    counts = builder.source(spout, name="rows").key_by("item").window(Tumbling(10), lateness_s=0).count()
+    rows = builder.source(spout, name="rows")
+    # These rows cross in a form that 0.9.0 cannot read, so they must not until the job is submitted again.
+    rows.filter(bool).key_by("item").map_with_state(lambda count, row: (count + 1, None), 0)
+    counts = rows.key_by("item").window(Tumbling(10), lateness_s=0).count()
     counts.write(SqlSink("counts", url=f"sqlite:///{folder}/out.db"))
     return builder.create_topology()
 """

@@ -120,6 +120,9 @@ def rows_of(seed):
     random = Random(seed)
     keys = [*KEYS, *range(2, random.choice([3, 60]))]
     values = [*range(-50, 50), 0.5, -0.25, 1 << 40, *BAD]
+    if seed // len(AGGREGATES) % 2:  # so that most partial results come from a tally, which spills at an unusual row
+        keys.remove(Decimal("2.5"))
+        values = values[: -len(BAD)] * 9 + BAD
     return [(number, random.choice(keys), random.choice(values)) for number in range(600)]
 
 

@@ -12,7 +12,7 @@ import pytest
 from kit import needs
 from kit.placed import LONG
 from kit.twins import compiled_twins, exercise_cells
-from rainband import Bolt, Combiner, LocalCluster, Sink, TopologyBuilder, Tumbling
+from rainband import Bolt, Combiner, LocalCluster, Sink, Sliding, TopologyBuilder, Tumbling
 from rainband.acker.tree import Tree, roots_behind
 from rainband.aggregates import Count, Mean, Sum
 from rainband.groupings.choosers import Fields, Global
@@ -28,6 +28,7 @@ KEYS = ["ann", "", "é", 1, 1.0, True, 0, -0.0, None, 1 << 70, b"ann", date(2024
 ODD_KEYS = [(1, "a"), (1.0, "a"), ((1,),), Decimal(1), frozenset([2])]
 FRACTIONS = [0.1, -0.0, 1e308, math.inf, -math.inf, (1 << 53) + 1]
 HUGE = [1 << 62, -(1 << 63), 1 << 63, 10**30]
+WINDOWS = [Tumbling(60), Tumbling(0.7), Tumbling(60, offset_s=7.3), Sliding(50, 20, offset_s=3.1)]
 BAD = [None, math.nan, "7"]
 
 
@@ -67,7 +68,7 @@ def random_rows(random, count, numbers):
 def test_the_partial_results_are_the_same_to_the_last_bit(seed):
     random = Random(seed)
     kind, positions = random.choice(["count", "sum", "mean"]), random.choice([(0,), (0,), (0, 2), ()])
-    window = random.choice([None, Tumbling(60), Tumbling(0.7)])
+    window = random.choice([None, None, *WINDOWS])
     rows = random_rows(random, 600, random.choice([[1], FRACTIONS, HUGE, FRACTIONS + HUGE, [True], [Decimal("0.1")]]))
     flushed_after = {599, random.randrange(600)}
     results = []
@@ -97,6 +98,7 @@ def test_a_partial_result_holds_the_trees_of_its_rows_and_nothing_else_does(odd)
     assert [tree.count for tree in trees] == [0, 0, 0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_tally", [False, True])
 def test_long_keys_are_not_held_beyond_a_limit_in_bytes(has_tally):
     sender = Sender("count", (0,), None, has_tally)
@@ -170,7 +172,7 @@ def job(seed):
     builder = StreamBuilder("tally", config)
     keyed = builder.source(source).flat_map(split, name="split", max_retries=1).key_by(lambda row: row[0])
     if form == "window":
-        keyed = keyed.window(Tumbling(60), lateness_s=0)
+        keyed = keyed.window(random.choice(WINDOWS), lateness_s=0)
     arguments = [lambda row: row[1]] if aggregate else []
     totals = [keyed.count, keyed.sum, keyed.mean][aggregate](*arguments, name="total", parallelism=2)
     totals.to("store", Newest(["key", "start"] if form == "window" else ["key"]))
