@@ -186,7 +186,7 @@ class TextRecords:
             sample = [layout.text(record) for record in layout.sample]
             self.csv = CsvDecoder(layout.format, layout.header, self.decoder.fields, self.decoder.event_time, sample)
         elif layout.format != self.decoder.format:
-            self.decoder = Decoder(self.decoder.fields, layout.format, self.decoder.event_time)
+            self.decoder = Decoder(self.decoder.fields, layout.format, self.decoder.event_time, self.decoder.context)
         if isinstance(layout.format, Json):
             self.decoder = self.decoder.with_dates_of([layout.text(record) for record in layout.sample])
         self.layout = layout

@@ -2,7 +2,7 @@
 
 import csv
 import json
-from dataclasses import dataclass
+from dataclasses import dataclass, make_dataclass
 from datetime import date
 
 import pytest
@@ -40,11 +40,31 @@ def test_an_optional_field_finds_its_spelling_among_any_other_keys(key, others):
         assert "not JSON" in str(broken)
 
 
-def test_two_spellings_must_agree():
-    records = [{"id": 1, "discountCents": 30, "DiscountCents": cents} for cents in (30, 40)]
-    same, different, exact = decode(Sale, *records, {"id": 1, "discountCents": 30, "discount_cents": 5})
-    assert (same, exact) == ((1, 30), (1, 5))
-    assert "different values in ['discountCents', 'DiscountCents']" in str(different)
+def test_two_spellings_that_disagree_give_a_warning_and_reject_no_row(caplog):
+    records = [{"id": 1, "discountCents": 30, "DiscountCents": cents} for cents in (30, 40, 50)]
+    rows = decode(Sale, *records, {"id": 1, "discountCents": 30, "discount_cents": 5})
+    assert rows == [(1, 30), (1, 0), (1, 0), (1, 5)]
+    assert caplog.text.count("different values in ['discountCents', 'DiscountCents']") == 1
+
+
+def test_the_fast_decoder_adopts_the_usual_spelling(monkeypatch):
+    decoder = Decoder(Fields(of=Sale), Json())
+    camel, snake = [b'{"id": 1, "%b": 30, "note": 2}' % key for key in (b"discountCents", b"discount_cents")]
+    both = b'{"id": 1, "discountCents": 5, "discount_cents": 30}'
+    for usual in camel, snake, camel:
+        decoder.decode([usual])
+        with monkeypatch.context() as patch:
+            patch.setattr(decoder, "_parse_json", None)
+            assert decoder.decode([usual, b'{"id": 2}']) == [(1, 30), (2, 0)]
+        assert decoder.decode([camel, snake, both, usual, usual]) == [(1, 30)] * 5
+
+
+def test_fields_with_similar_names_keep_the_fast_decoder():
+    decoder = Decoder(
+        Fields(of=make_dataclass("Document", [("id", int, 0), ("_id", str), ("n", int, 0)], kw_only=True)), Json()
+    )
+    decoder._parse_json = None
+    assert decoder.decode([b'{"_id": "a", "id": 1}', b'{"_id": "b", "note": 2}']) == [(1, "a", 0), (0, "b", 0)]
 
 
 class Order(BaseModel):
