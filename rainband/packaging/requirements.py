@@ -30,6 +30,7 @@ REQUIRE_HASHES = "--require-hashes"
 # Prefixes of the lines for packages that a uv.lock overrides or omits. Older supervisors read them as comments.
 OVERRIDDEN = "# overridden: "
 EXCLUDED = "# excluded: "
+NEEDS_HASHES = "# dependencies need hashes: "  # for supervisors of 0.9.0, which check only these packages
 CHECKS_HASHES = "# every package needs a hash"  # stands for REQUIRE_HASHES among the pins
 OF_EXTRA = "# needs no hash: "  # before a requirement of one of rainband's extras
 BUILT_WHEELS = ".rainband-wheels"  # in the cache and in a bundle: the wheels of local packages, by their digest

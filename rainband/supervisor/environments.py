@@ -30,6 +30,7 @@ from rainband.packaging.requirements import (
     CHECKS_HASHES,
     EXCLUDED,
     HASH,
+    NEEDS_HASHES,
     OF_EXTRA,
     OVERRIDDEN,
     PROJECT_ITSELF,
@@ -73,6 +74,7 @@ def resolve(lines: Sequence[str], directory: Path) -> list[str]:
     refuse_tokens(pins)
     if REQUIRE_HASHES in lines:
         _check_hashed(pins, lines, foreign, directory)
+        pins += sorted({NEEDS_HASHES + package_in(line) for line in set(foreign) - list_optional_requirements()})
         if pins:
             pins += [CHECKS_HASHES, *sorted(OF_EXTRA + line for line in list_optional_requirements() & set(lines))]
     return [*sources, *pins] if pins else []
