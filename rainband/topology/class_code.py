@@ -69,13 +69,8 @@ def attributes_set_by(owner: object, callback: str, after_super: bool = False) -
     return names
 
 
-def reads_attribute(owner: object, name: str) -> bool:
-    """Whether its methods, or the functions that they call, do more with an attribute of that name than to set it."""
-    return bool(describe_read(owner, name))
-
-
 def describe_read(owner: object, name: str) -> str:
-    """Where and how the class uses the attribute, or the value that it stores there. Empty if it does not."""
+    """Where and how its methods, or the functions that they call, do more with an attribute than set it, or ""."""
     methods = methods_of(owner)
     helpers = [method.__globals__.get(called) for method in methods for called in method.__code__.co_names]
     for code in codes_of(functions_in([*methods, *helpers])):
