@@ -56,6 +56,7 @@ RUN = {
     "ageing": "ageing",
     **{store: f"stores --only {store}" for store in stores.names()},
 }
+TIMED = {"steady", "steady-more", "setups", "peers", "combined", "unacked"}  # comparisons that take `--seconds`
 
 
 def measure_all(rounds: int, only: str, seconds: float | None = None) -> int:
@@ -71,7 +72,7 @@ def measure_all(rounds: int, only: str, seconds: float | None = None) -> int:
     results = json.loads(RESULTS.read_text()) if RESULTS.exists() else {"runs": {}}
     failed = []
     for name in names:
-        has_windows = name in ("steady", "steady-more", "setups") or RUN[name] in BENCHMARKS.keys() - {"pauses"}
+        has_windows = name in TIMED or RUN[name] in BENCHMARKS.keys() - {"pauses"}
         command = f"{RUN[name]} --seconds {seconds:g}" if seconds and has_windows else RUN[name]
         run = {"command": command, **machine(), "rounds": rounds, "was_idle": is_idle()}
         began = time.monotonic()

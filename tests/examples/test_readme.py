@@ -41,11 +41,12 @@ def test_the_install_from_a_git_url_runs_the_first_job(tmp_path):
 
 def test_the_table_of_speed_has_the_stored_results():
     results = json.loads((ROOT / "docs" / "benchmarks" / "results.json").read_text())
-    for name in "peers", "unacked", "keys", "backlog":
+    for name in "peers", "combined", "unacked", "keys", "backlog":
         assert f"Measured with rainband {results['runs'][name]['rainband']} " in README
 
     engines = ("rainband_1", "storm_1", "rainband_2", "storm_2")
-    rates = [results[name]["each"][engine]["rounds"] for name in ("peers", "unacked") for engine in engines]
+    jobs = results["peers"]["each"], results["combined"]["combined"]
+    rates = [job[engine]["rounds"] for job in jobs for engine in engines]
     cells = [[rate / 1e6 for rate in rounds] for rounds in rates]
     for job in "dataclass/10", "dataclass/100000":
         cells += [results["keys"][job][engine] for engine in ("rainband", "bytewax")]
