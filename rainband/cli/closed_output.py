@@ -6,7 +6,7 @@ import os
 import select
 import sys
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TextIO
 
 from rainband.cli.output import escape_controls, print_note
 
@@ -19,20 +19,24 @@ BROKEN_PIPE = BrokenPipeError.__name__
 
 
 def is_output_closed() -> bool:
-    """Whether standard output is a pipe that nobody reads any more."""
+    return is_closed(sys.stdout)
+
+
+def is_closed(stream: TextIO) -> bool:
+    """Whether it is a pipe that nobody reads any more."""
     poll = select.poll()
     try:
-        poll.register(sys.stdout, select.POLLOUT)
+        poll.register(stream, select.POLLOUT)
     except (OSError, TypeError, ValueError):  # it is not a file, as in a notebook
         return False
     return any(events & (select.POLLERR | select.POLLHUP) for _, events in poll.poll(0))
 
 
 def discard_output() -> None:
-    """Send the rest of the output to /dev/null. Otherwise Python fails to flush it at exit, and reports that."""
-    if is_output_closed():
+    """Send the rest of each closed stream to /dev/null. Otherwise Python fails to flush it, and exits with 120."""
+    for stream in filter(is_closed, (sys.stdout, sys.stderr)):
         with open(os.devnull, "w") as nowhere:
-            os.dup2(nowhere.fileno(), sys.stdout.fileno())
+            os.dup2(nowhere.fileno(), stream.fileno())
 
 
 class OutputWatch:

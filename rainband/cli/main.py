@@ -10,6 +10,7 @@ from typing import Any
 
 import click
 
+from rainband.cli.closed_output import discard_output
 from rainband.cli.output import print_error, print_note
 from rainband.errors import RainbandError, UsageError, did_you_mean
 
@@ -156,6 +157,7 @@ def run(argv: Sequence[str]) -> int:
     try:
         check_text(before_dashes)
         code = rainband.main(args=list(argv), prog_name="rainband", standalone_mode=False)
+        discard_output()  # or a failed flush would replace the exit code
         sys.stdout.flush()
         return code if isinstance(code, int) else 0
     except (KeyboardInterrupt, click.Abort):

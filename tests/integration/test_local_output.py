@@ -52,6 +52,22 @@ def test_the_run_ends_when_its_reader_has_gone(tmp_path, steps, code):
     assert ("'stock' may lack rows" in notes) == (code == 141)
 
 
+@pytest.mark.parametrize("command", [["job.py"], ["-m", "rainband", "local", "job.py"]], ids=["python", "local"])
+def test_the_exit_code_survives_buffered_output_and_a_closed_stderr(tmp_path, monkeypatch, command):
+    monkeypatch.delenv("PYTHONUNBUFFERED", raising=False)
+    job_text = JOB % (ENDLESS + "numbers.print(); numbers.write(stock, name='stock')")
+    (tmp_path / "job.py").write_text(job_text.replace("builder.run()", "if __name__ == '__main__': builder.run()"))
+    with subprocess.Popen(
+        [sys.executable, *command], cwd=tmp_path, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
+    ) as job:
+        try:
+            next(line for line in job.stdout if line.startswith(b"{"))
+            job.stdout.close()
+            assert job.wait(60) == 141
+        finally:
+            job.kill()
+
+
 def test_each_group_of_dead_letters_gets_one_reason_even_without_a_reader(tmp_path):
     rows = ['{"item": "tea", "units": 3}', '{"item": null, "units": 1}', *['{"item": "jam", "units": -1}'] * 2, "oops"]
     (tmp_path / "stock.jsonl").write_text("\n".join(rows) + "\n")
