@@ -170,7 +170,7 @@ def find_open_transaction(now: Statistics, name: str, spouts: set[str]) -> Findi
         if task.component in spouts and held and held.still_s >= STILL_S and held.held_by.endswith(BEHIND_TRANSACTION):
             text = f"Windows in `{name}` are not closing: `{task.component}` is waiting for {held.held_by}."
             cure = "Have its producer commit or abort it, or wait for that producer's transaction.timeout.ms."
-            return degraded("standstill", f"{text} No rows are lost.", cure, task.component)
+            return degraded("standstill", text, cure, task.component)
     return None
 
 

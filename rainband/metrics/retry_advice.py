@@ -9,7 +9,7 @@ from rainband.records.statistics import ComponentStatistics, Statistics
 
 MANY_LETTERS = 10
 OUTAGE_ADVICE = "Rows are retried, and none is dead-lettered for an hour. Check the services that it needs"
-ROWS_WAIT = "Rows are safe: they wait, and none is dead-lettered for an hour."
+ROWS_WAIT = "Rows are safe: they wait, and are dead-lettered only if the outage lasts an hour."
 CHECK_SERVICE = "Check the service that it calls."
 CHECK_ERROR = "Check the error for an outage, a bug or bad data."
 RAISE_RETRY_LATER = (

@@ -7,12 +7,14 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from rainband.metrics.proofs import rows
 from rainband.metrics.retry_advice import ROWS_WAIT, after_error
 from rainband.metrics.terms import Terms
 from rainband.records.health import Finding, Verdict, text_of
 from rainband.records.statistics import ComponentStatistics, Statistics
 
-DELAYS = {"growing_lag", "growing_queue", "held_back", "held_up", "old_rows", "rate_limited", "standstill"}
+DELAYS = {"growing_queue", "held_up", "memory_budget", "old_rows", "rate_limited"}
+UNREAD = {"growing_lag", "held_back", "source_down"}
 RETRIES = {"tuples_fail", "trees_fail"}
 INTERRUPTIONS = {"broken_link", "crash_loop", "failed", "missing_workers", "no_checkpoint", "silent", "stuck"}
 
@@ -21,7 +23,7 @@ def with_row_safety(finding: Finding, now: Statistics, terms: Terms) -> Finding:
     """Begin the cure with the error behind the finding, and with what becomes of its rows."""
     component = now.components.get(finding.component)
     next_step = finding.cure if finding.hint is None else finding.hint.advice
-    advice = f"{describe_safety(finding, component, terms)} {next_step}".strip()
+    advice = f"{describe_safety(finding, now, terms)} {next_step}".strip()
     if component is not None and not finding.rollback_to:  # a finding that blames a deploy quotes its error
         advice = after_error(find_error(finding, component), advice)
     if finding.hint is None:
@@ -38,34 +40,41 @@ def find_error(finding: Finding, component: ComponentStatistics) -> str:
     return ""
 
 
-def describe_safety(finding: Finding, component: ComponentStatistics | None, terms: Terms) -> str:
-    """Return one sentence, or '' if the finding affects no rows or says so itself."""
+def describe_safety(finding: Finding, now: Statistics, terms: Terms) -> str:
+    """Return what becomes of the rows, or '' if the finding affects none or says so itself."""
     kind = finding.kind
+    component = now.components.get(finding.component)
+    if kind in RETRIES or (kind == "held_up" and component is not None and component.retry_error):
+        if terms.has_state or terms.replays_failed_rows:
+            return "Failed rows are not lost: they are retried or dead-lettered."
+        return "A failed row is lost, unless its spout emits it again."
     if kind in DELAYS:
         return "This only delays results."
-    if kind == "source_down":
+    if kind == "standstill":
+        return "No rows are lost, but their results wait."
+    if kind in UNREAD:
         return "Unread rows are safe for as long as the source keeps them."
     if kind == "late_rows":
         return "Late rows are missing from its results."
     if kind == "dead_letters" and component is not None:
-        return describe_stored(component.stored_dead_letters)
-    if kind == "stuck" and component is not None and component.outage and terms.has_state:
+        return describe_stored(component, now.evicted)
+    if kind not in INTERRUPTIONS or finding.verdict is not Verdict.FAILING:
+        return ""
+    if not terms.has_state:
+        return "Unacked rows are safe only if their source can deliver them again."
+    if kind == "stuck" and component is not None and component.outage:
         if terms.of(finding.component).is_sink:
             return "Rows are safe: they wait until a write succeeds."
-        return ROWS_WAIT
-    is_interrupted = kind in INTERRUPTIONS and finding.verdict is Verdict.FAILING
-    if is_interrupted and terms.has_state:
-        return "Rows that a checkpoint has saved are safe."
-    if not is_interrupted and kind not in RETRIES:
-        return ""
-    if terms.has_state or terms.replays_failed_rows:
-        return "Failed rows are retried, and dead-lettered only if they keep failing."
-    return "A failed row is lost, unless its spout emits it again."
+        if component.retrying:  # a bolt that reports an outage itself may drop its rows
+            return ROWS_WAIT
+    return "Rows that a checkpoint has saved are safe."
 
 
-def describe_stored(count: int | None) -> str:
+def describe_stored(component: ComponentStatistics, evicted: int) -> str:
+    count = component.stored_dead_letters
     if count is None:  # a worker of an earlier release does not report it
         return ""
-    if count == 1:
-        return "1 dead letter is stored."
-    return f"{count:,} dead letters are stored."
+    stored = "1 dead letter is stored." if count == 1 else f"{count:,} dead letters are stored."
+    if evicted and count < component.dead_letters:
+        return f"{stored} The job has evicted {rows(evicted)} from full stores, and cannot replay those."
+    return stored

@@ -6,7 +6,7 @@ from rainband import Bolt, LocalCluster, Sink, TopologyBuilder
 from rainband.metrics.row_safety import with_row_safety
 from rainband.metrics.terms import Terms
 from rainband.records.health import Finding, Verdict, see
-from rainband.records.statistics import Statistics
+from rainband.records.statistics import ComponentStatistics, Statistics
 from rainband.sources import IterableSpout
 
 
@@ -54,7 +54,7 @@ def wait_for_cure(running, kind):
 @pytest.mark.parametrize(
     ("bolt", "sink", "safety"),
     [
-        (Call(), Discard(), "Rows are safe: they wait, and none is dead-lettered for an hour."),
+        (Call(), Discard(), "Rows are safe: they wait, and are dead-lettered only if the outage lasts an hour."),
         (Parse(), Refused(), "Rows are safe: they wait until a write succeeds."),
     ],
 )
@@ -83,9 +83,11 @@ def test_replayed_dead_letters_no_longer_count_as_stored(monkeypatch):
     ("kind", "terms", "safety"),
     [
         ("trees_fail", Terms(), "A failed row is lost, unless"),
-        ("trees_fail", Terms(replays_failed_rows=True), "Failed rows are retried"),
+        ("trees_fail", Terms(replays_failed_rows=True), "Failed rows are not lost"),
         ("crash_loop", Terms(has_state=True), "Rows that a checkpoint has saved are safe."),
-        ("growing_lag", Terms(), "This only delays results."),
+        ("crash_loop", Terms(replays_failed_rows=True), "Unacked rows are safe only if"),
+        ("growing_queue", Terms(), "This only delays results."),
+        ("growing_lag", Terms(), "Unread rows are safe for as long as"),
         ("lost_rows", Terms(has_state=True), "Act."),
     ],
 )
@@ -94,3 +96,17 @@ def test_rows_are_called_safe_only_if_they_are(kind, terms, safety):
     cure = with_row_safety(finding, Statistics("job"), terms).cure
     assert cure.startswith(safety)
     assert cure.endswith("Act. See: rainband errors job")
+
+
+@pytest.mark.parametrize(
+    ("kind", "counts", "safety"),
+    [
+        ("stuck", {"outage": "it says so itself"}, "Rows that a checkpoint has saved are safe."),
+        ("held_up", {"retry_error": "KeyError"}, "KeyError. Failed rows are not lost"),
+        ("dead_letters", {"dead_letters": 9, "stored_dead_letters": 2}, "2 dead letters are stored. The job has"),
+    ],
+)
+def test_rows_that_may_not_come_through_are_not_said_to_wait(kind, counts, safety):
+    now = Statistics("job", components={"work": ComponentStatistics("work", kind="bolt", tasks=1, **counts)}, evicted=7)
+    finding = Finding.of(Verdict.FAILING, kind, "It happened.", "Act.", "work")
+    assert with_row_safety(finding, now, Terms(has_state=True)).cure.startswith(safety)
