@@ -9,7 +9,7 @@ from rainband.sources.postgres.history import Mark, Timeline
 
 class KnownTable(NamedTuple):
     """`last` is the last key that was copied: () before the first, and None after the last. `key` has the name and
-    type of each of its columns. `entry` is the oid of the entry that publishes it or its schema, if any."""
+    type of each of its columns. `entry` is the oid of the table's entry in the publication, if it has its own."""
 
     name: str
     oid: int
@@ -23,7 +23,8 @@ class Position(NamedTuple):
 
     `columns` has the numbers of each table's columns, by its oid. They are stored like a table with the oid 0, which
     the workers of 0.7.0 ignore in a rolling upgrade. `updatable`, which is stored as that table's key, has the oids of
-    the tables in which no generated column has blocked updates.
+    the tables in which no generated column has blocked updates. `schema_entries`, which is stored as its entry, pairs
+    the oid of a table with that of the entry that publishes its schema.
     """
 
     place: tuple[int, int]
@@ -34,9 +35,10 @@ class Position(NamedTuple):
     mark: Mark | None = None
     columns: tuple[tuple[int, tuple[tuple[str, int], ...]], ...] = ()
     updatable: Any = ()
+    schema_entries: Any = ()
 
     def stored(self) -> tuple[Any, ...]:
-        tables = [*self.tables, KnownTable("", 0, self.columns, self.updatable)]
+        tables = [*self.tables, KnownTable("", 0, self.columns, self.updatable, self.schema_entries)]
         copied, rest = tuple([table[:3] for table in tables]), tuple([table[3:] for table in tables])
         timeline, mark = tuple(self.timeline or ()), tuple(self.mark or ())
         return (*self.place, copied, self.host, timeline, self.publication, mark, rest)
@@ -49,6 +51,5 @@ def position_of(stored: tuple[Any, ...]) -> Position:
     timeline, publication, mark, rest = more
     tables = [KnownTable(*table, *facts) for table, facts in zip(copied, rest, strict=True)]
     extra = tables.pop() if tables[-1].oid == 0 else KnownTable("", 0, ())
-    return Position(
-        (lsn, number), tables, host, Timeline(*timeline), publication, Mark(*mark), extra.last, extra.key or ()
-    )
+    position = Position((lsn, number), tables, host, Timeline(*timeline), publication, Mark(*mark))
+    return position._replace(columns=extra.last, updatable=extra.key or (), schema_entries=extra.entry or ())

@@ -17,7 +17,7 @@ ENTRIES = """
 SCHEMA_ENTRIES = """
     SELECT pg_class.oid, entry.oid FROM pg_publication
     JOIN pg_publication_namespace entry ON pnpubid = pg_publication.oid
-    JOIN pg_class ON relnamespace = pnnspid AND relkind IN ('r', 'p') WHERE pubname = %s"""
+    JOIN pg_class ON relnamespace = pnnspid WHERE pubname = %s AND pg_class.oid = ANY(%s::oid[])"""
 # The column rowfilter exists from version 15 on.
 FILTERS = """
     SELECT (quote_ident(schemaname) || '.' || quote_ident(tablename))::regclass::oid, to_json(entry) ->> 'rowfilter'
@@ -55,9 +55,12 @@ class Publication:
         self.server_version = catalog.connection.info.server_version
 
     def entries(self) -> dict[int, int | None]:
-        """The oid of each table, with that of its own entry or its schema's. FOR ALL TABLES has no entries."""
-        of_schemas = dict(self.catalog.rows(SCHEMA_ENTRIES, self.name)) if self.server_version >= 150000 else {}
-        return {oid: entry or of_schemas.get(oid) for oid, entry in self.catalog.rows(ENTRIES, self.name)}
+        """The oid of each table, with that of its entry. There is none if it is published with its whole schema."""
+        return dict(self.catalog.rows(ENTRIES, self.name))
+
+    def schema_entries(self, oids: Collection[int]) -> dict[int, int]:
+        """By the oid of a table, that of the entry that publishes its whole schema."""
+        return dict(self.catalog.rows(SCHEMA_ENTRIES, self.name, list(oids))) if self.server_version >= 150000 else {}
 
     def filters(self) -> dict[int, str]:
         """By the oid of a table, the condition for the rows whose changes it sends."""

@@ -255,6 +255,19 @@ def test_a_schema_that_is_published_again_is_a_gap(db):
     db.run("DROP PUBLICATION schema")
 
 
+def test_a_table_that_stays_published_by_its_schema_or_its_own_entry_has_no_gap(db):
+    db.run("CREATE PUBLICATION schema FOR TABLES IN SCHEMA public")
+    spout, position = PostgresChanges("notes", url=db.url, snapshot=False, publication="schema"), None
+    for step in "ADD TABLE notes", "DROP TABLES IN SCHEMA public", "ADD TABLES IN SCHEMA public", "DROP TABLE notes":
+        with reading(spout, position) as changes:
+            db.run(f"ALTER PUBLICATION schema {step}")
+        assert not changes.errors
+        position = changes.reader.position
+    with reading(spout, position) as changes:
+        assert not changes.errors
+    db.run("DROP PUBLICATION schema")
+
+
 def test_the_primary_key_gets_another_column(db):
     db.add([(1, "a")])
     with reading(PostgresChanges("notes", url=db.url, of=Note, snapshot=False)) as changes:
