@@ -157,6 +157,7 @@ def place_of(url: str, secret: str) -> dict[str, str | list[str]]:
         return {"database": [os.path.normpath(path), os.path.realpath(path)]}
     if several := POSTGRES_HOSTS.match(url.strip()):  # the place stays the same while one of its hosts does
         hosts = [re.sub(r":\d+$", "", host.lower()) for host in several["hosts"].split(",")]
+        hosts.append(",".join(hosts))  # as 0.9.0 stored it
         return {"host": hosts, "port": re.findall(r":(\d+)(?=,|$)", several["hosts"]), "database": path}
     return {"host": found["host"].rpartition("@")[2].lower(), "port": found["port"] or "", "database": path}
 

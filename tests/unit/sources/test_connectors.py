@@ -210,9 +210,9 @@ def test_of_several_hosts_only_a_sink_needs_the_primary(rest, host, port):
         assert options.get("target_session_attrs") == ("read-write" if writes and "," in host else None)
 
 
-def test_a_spout_names_each_of_its_hosts():
+def test_a_spout_names_each_of_its_hosts_and_the_list_that_earlier_releases_stored():
     spout = PostgresChanges("a", url="postgresql://me:s3cret@One:1,[::1]:2/shop")
-    assert spout.reads_from()["host"] == ["one", "[::1]"]
+    assert spout.reads_from()["host"] == ["one", "[::1]", "one,[::1]"]
 
 
 def test_submit_states_the_guarantees():
