@@ -106,11 +106,11 @@ def open_transaction(topic, value):
     return producer
 
 
-def count_in_stream(topic):
+def count_in_stream(topic, window_s=5):
     builder = StreamBuilder("counts")
     spout = topic.spout(["at"], event_time="at")
     spout.idle_s = 2
-    windows = builder.source(spout).key_by(lambda row: 0).window(Tumbling(5), lateness_s=0).count()
+    windows = builder.source(spout).key_by(lambda row: 0).window(Tumbling(window_s), lateness_s=0).count()
     windows.map(lambda result: result.value).to("written", waiting.Written())
     return builder.create_topology()
 
@@ -144,6 +144,17 @@ def test_rows_behind_an_open_transaction_are_not_late(broker, cluster, make, par
     producer.abort_transaction(30)
     until(lambda: running.statistics().acked == 4 and "transaction" not in findings(), running.statistics)
     assert running.statistics().late == 0
+
+
+def test_partitions_that_end_in_transaction_markers_become_idle(broker, cluster):
+    topic = Topic(broker, 3)
+    producer = open_transaction(topic, {"at": 1})
+    for partition in 1, 2:
+        producer.produce(topic.name, json.dumps({"at": 1}), partition=partition)
+    producer.commit_transaction(30)
+    waiting.WRITTEN.clear()
+    cluster.submit(count_in_stream(topic, window_s=2)).wait_until(lambda _: waiting.written(), 60)
+    assert waiting.written() == [(3,)]
 
 
 def test_the_table_of_a_lookup_has_caught_up_before_an_open_transaction(broker, cluster):

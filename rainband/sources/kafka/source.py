@@ -270,6 +270,7 @@ class KafkaReader(Reader):
         self.written = 0  # the end of the partition, including open transactions
         self.error: Exception | None = None
         self.is_assigned = False
+        self.has_moved = False  # in the last read, so the partition counts as unread until the next one
         self.asked_at = -1
         self.fresh_from = 0  # the look of the watcher that can explain an offset out of range
         self.refusal = ""  # why the broker does not go on at the position
@@ -291,6 +292,7 @@ class KafkaReader(Reader):
             source.filled.pop(self.name, None)
         is_at_end = self.end is not None and not self.messages
         self.has_unread = not is_at_end or bool(source.watcher.problem)
+        self.has_moved = is_at_end and (bool(taken) or self.end != self.at.offset)
         if taken:
             behind, epoch = taken[-1].offset() + 1, taken[-1].leader_epoch()
             self.at = Position(behind, self.at.topic_id, self.at.cluster, behind, -1 if epoch is None else epoch)
@@ -308,7 +310,7 @@ class KafkaReader(Reader):
         """Whether a read would find and change nothing until `on_news` is called with the partition's name."""
         self.on_news = on_news
         is_reported = self.has_unread == (self.end is None) and self.end in (None, self.at.offset)
-        return is_reported and not self.messages and self._has_fetched_all()
+        return is_reported and not self.has_moved and not self.messages and self._has_fetched_all()
 
     def wakeup(self) -> Wakeup | None:
         if self.messages or self.error is not None:  # another reader has fetched them
