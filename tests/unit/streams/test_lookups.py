@@ -81,6 +81,14 @@ def test_a_table_without_times_that_ends_is_read_first():
     assert run_stream(visits.asof_join(users).map(plan_of)) == ["plan 499", None]
 
 
+def test_rows_after_the_first_replace_theirs_and_skip_none():
+    builder = StreamBuilder("later_rows")
+    rows = [("a", 1), ("a", 2), (None, 3), ("b", 4), (7, 5), (7, 6), ("b", 7)]
+    table = builder.source(rows).key_by(lambda row: row[0])
+    pairs = builder.source(["a", "b", 7, None]).key_by(lambda key: key).latest_join(table, match_none=False)
+    assert {pair.left: pair.right and pair.right[1] for pair in run_stream(pairs)} == {"a": 2, "b": 7, 7: 6, None: None}
+
+
 def test_a_polled_table_has_not_caught_up_between_its_pages(tmp_path, monkeypatch):
     monkeypatch.setattr("rainband.sources.sql.PAGE_ROWS", 20)
     with sqlite3.connect(tmp_path / "crm.db") as database:
