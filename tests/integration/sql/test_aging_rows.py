@@ -10,7 +10,9 @@ import pytest
 import kit.queries
 from kit.changes import Tables, into_sqlite, keyed, logged, stored
 from kit.queries import append, bag, cluster_to_kill_in, outcome, table, topology_of
+from rainband.local import engine
 from rainband.sql import query as sql_query
+from rainband.worker.surroundings import Surroundings
 
 QUERIES = [
     "SELECT id FROM a WHERE t BETWEEN now() - INTERVAL 5 SECOND AND now() + INTERVAL 9 SECOND OR v IS NULL",
@@ -94,3 +96,20 @@ def test_a_topology_whose_rows_did_not_age_continues_with_a_notice(tmp_path, mon
         assert ["--drop-state '*'" in str(error) for error in running.errors()] == [True]
         running = cluster.submit(topology_of(script), replace=True, drop_state=["*"])
         assert "result-aging" in running.plan.components
+
+
+def test_a_quiet_query_makes_few_passes(tmp_path, monkeypatch):
+    """Each pass takes time, as it does on a real clock. So a watermark that follows the clock is new in each."""
+    monkeypatch.setattr(engine, "Surroundings", partial(Surroundings, simulates_wakeups=True))
+    login = {"id": 1, "t": datetime(1970, 1, 1, tzinfo=UTC)}
+    script = table(tmp_path, "s", [login], delay_s=None, follow=True, idle_s=1)
+    with cluster_to_kill_in() as cluster:
+        cluster.submit(topology_of(script + "SELECT count(*) FROM s WHERE t > now() - INTERVAL 1 DAY"))
+        cluster.advance(4)
+        assert logged() == bag([(1,)])
+        clock, step = cluster.clock, cluster.do(lambda engine: engine.step)
+        until, passes = clock.now() + 2, 0
+        while clock.now() < until and passes < 200:
+            clock.time = max(clock.time + 0.0001, step(clock.now()))
+            passes += 1
+        assert passes < 100
