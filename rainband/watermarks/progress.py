@@ -177,11 +177,11 @@ class SpoutProgress:
         if self.lead is not None:
             self.lead.add(self.watermark, rows)
 
-    def skip_to(self, time: float) -> None:
-        """Advance to `time` without a row. Only the unread partitions may still have earlier ones."""
+    def skip_to(self, time: float, collecting: Collection[str]) -> None:
+        """Advance to `time` without a row. Only unread partitions that are not `collecting` may have earlier ones."""
         unread = self.unread_now()
         for name, (watermark, at) in self.partitions.items():
-            if name not in unread:
+            if name not in unread or name in collecting:
                 self.partitions[name] = (max(watermark, time), at)
         self.watermark = max(self.watermark, min([time, *[watermark for watermark, _ in self.partitions.values()]]))
 

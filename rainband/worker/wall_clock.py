@@ -16,7 +16,7 @@ from rainband.watermarks.exchange import WatermarkExchange
 from rainband.watermarks.progress import BEGINNING, END, TICK_S, BoltProgress
 from rainband.worker.bolts.side_inputs import ROUNDING_S
 from rainband.worker.bolts.transactional import TransactionProcessor
-from rainband.worker.spouts.task import SpoutTask
+from rainband.worker.spouts.local_spout import LocalSpout
 from rainband.worker.wiring import Wiring
 
 SKEWED_TICK_S = 0.125
@@ -83,10 +83,11 @@ class WallClock:
         self.due_at = now + (next_at - wall) + ROUNDING_S
         for spout in self.wiring.local_spouts.values():
             if spout.component in self.spouts and spout.opened:
-                self._advance_spout(spout.runner, is_tick, wall, now)
+                self._advance_spout(spout, is_tick, wall, now)
 
-    def _advance_spout(self, spout: SpoutTask, is_tick: bool, wall: float, now: float) -> None:
+    def _advance_spout(self, local_spout: LocalSpout, is_tick: bool, wall: float, now: float) -> None:
         """Time stands still for a spout that may have a backlog: one that is inactive, failing or held back."""
+        spout = local_spout.runner
         emitter = spout.emitter
         clock, progress = emitter.emit_clock, emitter.progress
         delay_s = self.spouts[emitter.component]
@@ -96,7 +97,8 @@ class WallClock:
             if is_asked and not spout.is_reading:
                 if spout.is_idle(now, 0.0):
                     clock.advance(wall, now)
-                progress.skip_to(clock.time - delay_s)
+                collecting = getattr(local_spout.instance, "_collecting_partitions", set)()
+                progress.skip_to(clock.time - delay_s, collecting)
             return
         is_timed = emitter.component in self.wiring.plan.timed
         if is_asked and (not is_timed or (spout.is_idle(now, 0.0) and not progress.unread_now())):

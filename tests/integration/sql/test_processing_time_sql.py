@@ -49,3 +49,19 @@ def test_windows_close_beside_a_quiet_file_although_the_clock_is_set_back(tmp_pa
     times = {n: arrived for n, arrived, _ in WRITTEN}
     assert times[2] > max(times[0], times[1])
     assert all(arrived == copied for _, arrived, copied in WRITTEN)
+
+
+def test_rows_that_wait_for_their_batch_hold_no_window_open(tmp_path):
+    """They get their time with that batch, which is due only when it is full."""
+    WRITTEN.clear()
+    path = tmp_path / "clicks.jsonl"
+    path.write_text('{"n": 0}\n{"n": 1}\n{"n": 2}\n')
+    text = QUERY.format(column="AS now()", watermark="arrived", folder=tmp_path)
+    query = Query(text.replace("idle_s = 3600", "idle_s = 3600, batch_s = 1e9, batch_rows = 2"))
+    with LocalCluster() as cluster:
+        running = cluster.submit(query.topology(show=Note()))
+        until(lambda: len(WRITTEN) == 2)
+        with open(path, "a") as file:
+            file.write('{"n": 3}\n')
+        until(lambda: len(WRITTEN) == 4)
+        assert running.statistics().late == 0
