@@ -1,4 +1,4 @@
-"""A hint to the processor. `setup.py` puts the twin in `prefetching.h` in its place wherever compiled code calls it."""
+"""Hints to the processor. In compiled code, `setup.py` replaces their calls with the twins in `prefetching.h`."""
 
 from __future__ import annotations
 
@@ -10,4 +10,11 @@ def prefetch(tups: object, position: i64) -> None:
 
     A tuple often leaves the cache while it waits in an inbox. Its bolt would then wait for the memory three times in a
     row: for the Tuple, for its row, and for the first value.
+    """
+
+
+def prefetch_entries(by_key: object, tups: object, position: i64, field: i64) -> None:
+    """Start loading the entries of the dict `by_key` that the tuples from `position` on will look up by this `field`.
+
+    It helps only with many keys that are all texts. The entry of a rare key has usually left the cache.
     """

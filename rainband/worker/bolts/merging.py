@@ -19,7 +19,7 @@ from rainband.state.rows import ABSENT
 from rainband.state.tables import FOREVER, Table, ValueTable, without_pair_mark
 from rainband.sums import plus
 from rainband.topology.combining import Combiner
-from rainband.topology.prefetching import prefetch
+from rainband.topology.prefetching import prefetch, prefetch_entries
 from rainband.topology.tuples import Tuple
 from rainband.worker.bolts.input_queue import TAKEN
 from rainband.worker.bolts.transaction import Transaction
@@ -89,6 +89,7 @@ class Totals:
         more_rows = 0
         while queue.position < end and task.gate.blocked == 0:
             prefetch(batch, queue.position)
+            prefetch_entries(self.table.rows.by_key, batch, queue.position, 0)
             tup = batch[queue.position]
             try:
                 rows = self.add(tup)
@@ -114,8 +115,8 @@ class Totals:
         time = tup.time if source.timed else 0.0
         table.call.begin(key, time)  # state on disk reads ahead by the key of the call
         row = table.rows.find(key)
-        if row is not None and type(key) is not str:
-            key = without_pair_mark(row.key)  # as it was first stored
+        if row is not None:  # as it was first stored. A sink also finds the same text faster than an equal one
+            key = row.key if type(row.key) is str else without_pair_mark(row.key)
         total = values[width] if row is None or row.value is ABSENT else plus(row.value, values[width])
         if type(total) is not int and type(total) is not float and type(total) is not Decimal:
             return 0

@@ -44,6 +44,17 @@ def test_only_the_newest_rows_stay_tuples():
     assert gathering.weight < gathering.count / 10
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("last_key", ["ann", 1, None])
+def test_rows_are_replaced_among_so_many_keys_that_their_entries_are_prefetched(last_key):
+    keys = [*map(str, range(50 * PACK_AT_ONCE - 1)), last_key]  # a dict's slots grow from two bytes to four
+    gathering = Gathering(["key"])
+    for n in (1, 2):
+        for start in range(0, len(keys), PACK_AT_ONCE):
+            gathering.add([Tuple((key, n), COUNTS) for key in keys[start : start + PACK_AT_ONCE]])
+    assert values(gathering.to_write()) == [(key, 2) for key in keys]
+
+
 def test_one_large_row_among_small_ones_has_its_weight():
     gathering = Gathering()
     gathering.add([*MANY[:7], Tuple((1, bytes(2_000_000)), COUNTS), *MANY])
