@@ -26,7 +26,7 @@ from rainband.topology.failure_hooks import NAME, OTHER_ERRORS, STEP_HOOKS, Hook
 from rainband.topology.retry_policy import RetryPolicy
 from rainband.worker.bolts.sinks import REPORT_AGAIN
 from rainband.worker.failures.outage import OUTAGE_ROWS
-from rainband.worker.offloop.call import CURRENT_CALL
+from rainband.worker.offloop.call import CURRENT_CALL, IN_FAILURE_HOOK
 from rainband.worker.offloop.emits import runs_off_loop
 from rainband.worker.tasks.return_check import check_returned
 
@@ -181,6 +181,7 @@ class Recovery:
         was_due = self.clock() >= self.due_at
         self.is_running_hooks = True
         token = CURRENT_CALL.set(None)  # so that they cannot emit off the loop
+        hook_token = IN_FAILURE_HOOK.set(True)
         try:
             yield
         except Exception as error:
@@ -197,6 +198,7 @@ class Recovery:
             self.suspects = frozenset()
         finally:
             self.is_running_hooks = False
+            IN_FAILURE_HOOK.reset(hook_token)
             CURRENT_CALL.reset(token)
         if was_due or self.failures:  # so that listed hooks never put off the others
             doublings = min(max(0, self.failures - 1), 10)

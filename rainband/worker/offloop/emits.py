@@ -22,7 +22,7 @@ from rainband.worker.flow.emitters import (
 )
 from rainband.worker.flow.outputs import OutputStream
 from rainband.worker.flow.targets import Target
-from rainband.worker.offloop.call import CURRENT_CALL, OffLoopCall, Unsent
+from rainband.worker.offloop.call import CURRENT_CALL, IN_FAILURE_HOOK, OffLoopCall, Unsent
 from rainband.worker.tasks.binding import bind_methods
 from rainband.worker.tasks.instruments import Instruments, instrumented
 
@@ -87,9 +87,9 @@ class OffLoopEmitter:
 
     def current_call(self) -> OffLoopCall:
         call = CURRENT_CALL.get()
-        if call is None or call.closed:
+        if (call is None or call.closed) and not IN_FAILURE_HOOK.get():
             raise self.emitter.refuse_background_emit()
-        if not call.owner.emits:
+        if call is None or not call.owner.emits:
             raise EmitRefused(OUTSIDE, OUTSIDE_FIX)
         return call
 
