@@ -119,6 +119,7 @@ OF_CONNECTORS = {
         "slot": Option("Replication slot", "Created if missing. The default is `rainband_FLOW_STEP`."),
         "publication": Option("Publication", "Created if missing. The default is the name of the slot."),
         "fetch_unchanged": Option("Fetch unchanged large values", "PostgreSQL omits them when it logs an update."),
+        "failover": Option("Keep the slot through a failover", "Standbys copy it. Needs PostgreSQL 17 or later."),
         "exact_values": Option("Keep exact values", "Intervals and arrays that Python cannot represent stay text."),
         "op_field": Option("Operation column", "Choose another name if the table has its own `op`."),
     },
