@@ -377,7 +377,7 @@ def given_up_before(now: Statistics, lately: Lately) -> Iterator[Finding]:
 def lateness_advice(component: ComponentStatistics) -> str:
     """The sentence that says how to keep a component's late rows, or ''."""
     if component.needs_event_time:
-        fix = "Give the spout an event_time function instead, or use a hold or lateness_s."
+        fix = "Give the spout an event_time function instead. Or call hold_watermark in that bolt, or raise lateness_s."
         return f"A time that a bolt sets cannot move the watermark. {fix}"
     if component.lateness_needed_s is None:
         return "A replayed row is late if its window has closed." if component.got_replays else ""

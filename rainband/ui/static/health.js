@@ -49,7 +49,7 @@ export function latenessAdvice(now) {
 }
 
 function howToKeep({ lateness_needed_s: needed, got_replays, is_sql, needs_event_time, may_be_backdated }) {
-  if (needs_event_time) return ["A time that a bolt sets cannot move the watermark. Give the spout an ", h("code", null, "event_time"), " function instead, or use a hold or ", h("code", null, "lateness_s"), "."];
+  if (needs_event_time) return ["A time that a bolt sets cannot move the watermark. Give the spout an ", h("code", null, "event_time"), " function instead. Or call ", h("code", null, "hold_watermark"), " in that bolt, or raise ", h("code", null, "lateness_s"), "."];
   if (needed === null) return got_replays && "A replayed row is late if its window has closed.";
   const setting = is_sql ? `Adding ${needed} s to the WATERMARK interval` : h("code", null, `lateness_s = ${needed}`);
   return [setting, ` would have kept them${got_replays ? ", except replayed ones" : ""}.`,

@@ -359,7 +359,7 @@ def test_a_spout_at_its_limit_does_not_wait_for_the_checkpoint_interval(submit, 
 
 def test_submit_does_not_promise_exactly_once_across_restarts(journal):
     topology = chain(SeekingSpool(journal), Work(journal), Keep(journal))
-    assert "it repeats" in guarantee_of(topology, topology.plan.components["spool"])
+    assert "at least once: a restart or deploy repeats" in guarantee_of(topology, topology.plan.components["spool"])
 
 
 # The warning

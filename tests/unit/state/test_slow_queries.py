@@ -56,7 +56,8 @@ class Query:
 
     def restart_worker(self):
         clock = SimpleNamespace(now=itertools.count(0, SLICE_S / 2).__next__)
-        parts = {name: getattr(self.worker, name) for name in ("wiring", "assignment", "state", "plan", "config")}
+        names = ("wiring", "assignment", "state", "plan", "config", "keeper")
+        parts = {name: getattr(self.worker, name) for name in names}
         self.answers = StateAnswers(SimpleNamespace(surroundings=SimpleNamespace(clock=clock), **parts))
 
     def ask(self, now):

@@ -114,7 +114,8 @@ def test_the_advice_on_late_rows_names_event_time():
         running = cluster.submit(builder.create_topology())
         cluster.advance(4)
         advice = [*late_rows(running.statistics()), *advice_for_all(running, None)]
-    assert ["event_time function" in line and "lateness_s" not in line for line in advice] == [True, True]
+    assert ["event_time function" in line and "lateness_s = " not in line for line in advice] == [True, True]
+    assert "hold_watermark" in advice[0]
 
 
 @pytest.mark.parametrize(("has_state", "passed"), [(True, [940, 1000]), (False, [])])
