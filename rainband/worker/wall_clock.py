@@ -97,7 +97,7 @@ class WallClock:
             if is_asked and not spout.is_reading:
                 if spout.is_idle(now, 0.0):
                     clock.advance(wall, now)
-                collecting = getattr(local_spout.instance, "_collecting_partitions", set)()
+                collecting: set[str] = getattr(local_spout.instance, "_collecting_partitions", set)()
                 progress.skip_to(clock.time - delay_s, collecting)
             return
         is_timed = emitter.component in self.wiring.plan.timed
