@@ -108,4 +108,4 @@ groups:
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: "The disk of {{ $labels.daemon }} {{ $labels.name }} has less than 5 % left"
+          summary: "The disk of {{ $labels.daemon }} {{ $labels.name }} has less than 5% left"
