@@ -77,7 +77,9 @@ def test_an_option_without_effect_gets_a_warning(target, options, has_state, tex
     assert text in warning
 
 
-@pytest.mark.parametrize(("function", "is_marked"), [("price", True), (lambda row: row["price"], False)])
+@pytest.mark.parametrize(
+    ("function", "is_marked"), [("price", True), (["id", "price"], True), (lambda row: row["price"], False)]
+)
 def test_only_built_in_steps_mark_their_errors_which_keep_their_type(function, is_marked):
     with pytest.raises(KeyError, match="price") as raised:
         run_stream(StreamBuilder("job").source([{"id": 1}]).key_by(function).count())
