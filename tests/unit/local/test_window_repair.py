@@ -267,7 +267,8 @@ def test_a_repair_ends_the_blame_although_old_dead_letters_remain(job, starts_ov
 def test_without_a_window_a_plain_rollback_is_enough(job):
     job.deploy(has_window=False, seconds=1)
     job.deploy(KeyError, has_window=False)
-    assert job.advice() == "Deploy a fix, or undo the deploy (rainband rollback ads). See: rainband dead-letters ads"
+    next_step = "Deploy a fix, or undo the deploy (rainband rollback ads). See: rainband dead-letters ads"
+    assert job.advice() == f"16 dead letters are stored. {next_step}"
     assert job.running.replay_dead_letters().advice == ""
 
 
