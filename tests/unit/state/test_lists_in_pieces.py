@@ -20,6 +20,7 @@ from rainband import (
     Tumbling,
     WindowedBolt,
 )
+from rainband.checkpoints import file_chain
 from rainband.checkpoints.files import MemoryStateFiles
 from rainband.checkpoints.pieced_lists import join_lists, only_complete
 from rainband.checkpoints.pieces import DamagedFile
@@ -153,6 +154,8 @@ def written(monkeypatch):
 
     sizes = []
     monkeypatch.setattr(MemoryStateFiles, "write", write)
+    # A chain merges its small files whenever they add up to 4 MB, which would count earlier changes again.
+    monkeypatch.setattr(file_chain, "unmerged", lambda sizes, small_bytes: len(sizes))
     return sizes
 
 
