@@ -123,7 +123,8 @@ def test_an_error_that_a_retry_has_cured_is_not_suggested():
         flaky.discard(n)
         return (is_flaky or n % 10 == 7) and refusal(404)
 
-    assert run(fault).startswith("HTTPStatusError: 404 from the service. See: ")
+    next_step = "Fix the cause, and then replay the dead letters. See: "
+    assert run(fault).startswith(f"HTTPStatusError: 404 from the service. 12 dead letters are stored. {next_step}")
 
 
 def test_the_advice_quotes_the_details_of_a_grpc_error():
