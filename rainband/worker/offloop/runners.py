@@ -12,7 +12,6 @@ import asyncio
 import contextlib
 import inspect
 import queue
-import sys
 import threading
 import traceback
 from collections import deque
@@ -21,6 +20,7 @@ from weakref import WeakKeyDictionary
 
 from rainband.worker.offloop.call import CURRENT_CALL, CallResults, OffLoopCall, run_call
 from rainband.worker.offloop.loop_watchdog import LoopWatchdog
+from rainband.worker.offloop.thread_frames import innermost_frames
 from rainband.worker.offloop.tracing import with_callers_trace
 
 STACKS_MAX = 10
@@ -60,8 +60,9 @@ class ThreadCallRunner:
         self.thread.start()
 
     def stack(self, component: str) -> str:
-        frame = sys._current_frames().get(self.thread.ident or 0)
-        return "".join(traceback.format_stack(frame)) if frame is not None else ""
+        with innermost_frames() as frames:
+            frame = frames.get(self.thread.ident or 0)
+            return "".join(traceback.format_stack(frame)) if frame is not None else ""
 
     def submit(self, call: OffLoopCall) -> None:
         self.calls.put(call)

@@ -1,0 +1,58 @@
+"""Reading another thread's frames must not crash, even if a garbage collection lets that thread run on."""
+
+import gc
+import subprocess
+import sys
+
+import pytest
+
+from rainband.worker.offloop.thread_frames import innermost_frames
+
+# Without the pause of the collector, Python 3.11 gets a segmentation fault within a few looks.
+RACE = """
+import gc, sys, threading, time
+from rainband.testing.watchdog import frames_of
+from rainband.worker.reporting.stacks import python_stacks
+
+main = threading.get_ident()
+
+def release_the_gil(phase, info):
+    if threading.get_ident() != main:
+        time.sleep(0.0001)
+
+def descend(depth):
+    return [descend(depth - 1)] if depth else None
+
+def look():
+    for _ in range(100):
+        assert frames_of(main)[0].f_code.co_name == "<module>"
+        assert "MainThread" in python_stacks()
+
+gc.freeze()
+gc.set_threshold(20)
+gc.callbacks.append(release_the_gil)
+sys.setswitchinterval(0.0002)
+reader = threading.Thread(target=look)
+reader.start()
+while reader.is_alive():
+    descend(30)
+    descend(300)
+"""
+
+
+@pytest.mark.slow
+def test_a_collection_during_a_look_does_not_crash_the_process():
+    process = subprocess.run([sys.executable, "-P", "-c", RACE], capture_output=True, text=True, check=False)
+    assert (process.returncode, process.stderr) == (0, "")
+
+
+@pytest.mark.parametrize("is_enabled", [True, False])
+def test_the_collector_is_left_as_it_was(is_enabled):
+    if not is_enabled:
+        gc.disable()
+    try:
+        with pytest.raises(KeyError), innermost_frames() as frames, innermost_frames():
+            frames[0]
+        assert gc.isenabled() == is_enabled
+    finally:
+        gc.enable()
