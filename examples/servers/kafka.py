@@ -21,6 +21,7 @@ JAVA = [
     "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
 ]  # fmt: skip
 CLUSTER = "cmFpbmJhbmQtZXhhbXBsZQ"
+# Without unlimited retention, the broker would delete messages with old timestamps, first 30 s after its start.
 SETTINGS = """process.roles=broker,controller
 node.id=1
 controller.quorum.voters=1@127.0.0.1:{controller}
@@ -29,6 +30,7 @@ advertised.listeners=PLAINTEXT://127.0.0.1:{port}
 controller.listener.names=CONTROLLER
 log.dirs={data}
 log.cleaner.enable=false
+log.retention.ms=-1
 initial.broker.registration.timeout.ms=300000
 group.initial.rebalance.delay.ms=0
 offsets.topic.num.partitions=1
