@@ -26,15 +26,6 @@ class Verdict:
         self.task = task
         self.done = done
 
-    def __eq__(self, other: object) -> bool:
-        return isinstance(other, Verdict) and (self.root, self.task, self.done) == (other.root, other.task, other.done)
-
-    def __hash__(self) -> int:
-        return hash((self.root, self.task, self.done))
-
-    def __repr__(self) -> str:
-        return f"Verdict(root={self.root:#x}, task={self.task}, {'done' if self.done else 'failed'})"
-
 
 class Ledger:
     """The XORs of a separate acker task, as in Storm's Acker bolt. Reports may arrive in any order, even before init.
@@ -44,7 +35,6 @@ class Ledger:
 
     def __init__(self) -> None:
         self.buckets: list[dict[int, AckerEntry]] = [{}, {}, {}]
-        self.inits_repeated = 0
 
     def _entry(self, root: int) -> AckerEntry:
         for bucket in self.buckets:
@@ -73,7 +63,6 @@ class Ledger:
         assert spout_task > 0
         entry = self._entry(root)
         if entry.task != 0:
-            self.inits_repeated += 1
             return None
         entry.task = spout_task
         entry.edges ^= edges

@@ -11,7 +11,7 @@ import pytest
 from kit.bench import Bench
 from kit.parts import Numbers, Pairs, Pass, ReliableNumbers, Sink
 from rainband import Bolt, CustomGrouping, ReliableSpout, Spout, TopologyBuilder, TopologyContext, Tuple
-from rainband.acker.ledger import Ledger, Verdict
+from rainband.acker.ledger import Ledger
 from rainband.errors import InvalidTopology, RainbandError
 from rainband.local import LocalCluster
 from rainband.messaging import frames
@@ -207,7 +207,9 @@ def test_f40_an_init_that_comes_twice_is_ignored() -> None:
     assert ledger.init(5, 0b0110, 7) is None
     assert ledger.init(5, 0b0110, 7) is None  # XORed in again it would make 0: a false ack
     assert ledger.ack(5, 0b0010) is None
-    assert ledger.ack(5, 0b0100) == Verdict(5, 7, True)
+    verdict = ledger.ack(5, 0b0100)
+    assert verdict is not None
+    assert (verdict.root, verdict.task, verdict.done) == (5, 7, True)
 
 
 @pytest.mark.parametrize("order", ["ack init", "fail init", "init fail ack", "init ack fail"])
@@ -217,8 +219,8 @@ def test_f41_reports_before_the_init_and_after_the_end(order: str) -> None:
         {"init": lambda: ledger.init(5, 9, 7), "ack": lambda: ledger.ack(5, 9), "fail": lambda: ledger.fail(5)}[step]()
         for step in order.split()
     ]
-    told = [verdict for verdict in verdicts if verdict is not None]
-    assert told == [Verdict(5, 7, order in ("ack init", "init ack fail"))]
+    told = [(verdict.root, verdict.task, verdict.done) for verdict in verdicts if verdict is not None]
+    assert told == [(5, 7, order in ("ack init", "init ack fail"))]
     for _ in range(3):
         ledger.rotate()
     assert len(ledger) == 0  # what came late is forgotten within 3T
