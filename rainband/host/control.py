@@ -16,12 +16,10 @@ import zmq
 from rainband.errors import UsageError
 from rainband.host.messages import FromWorker, Hello, ToWorker
 from rainband.messaging.decoding import decode_message
-from rainband.messaging.keys import Keys
 from rainband.messaging.sockets import (
     Socket,
     WakeUp,
     bind,
-    check_exposure,
     endpoint,
     make_socket,
     new_context,
@@ -42,9 +40,8 @@ _to_worker = msgspec.msgpack.Decoder(ToWorker)
 class ControlServer:
     """The supervisor's side. `dropped` counts messages with a wrong token, or that cannot be decoded."""
 
-    def __init__(self, host: str = "127.0.0.1", port: int = 0, keys: Keys | None = None) -> None:
-        """Raises Refused if the port is in use. `address` is what workers connect to."""
-        check_exposure(host, keys, insecure=False)
+    def __init__(self) -> None:
+        """Raises Refused if it gets no port. `address` is what workers connect to."""
         self.dropped = 0
         self._tokens: dict[int, bytes] = {}
         self._peers: dict[int, bytes] = {}
@@ -54,11 +51,11 @@ class ControlServer:
         )
         self._router.setsockopt(zmq.ROUTER_MANDATORY, 1)
         try:
-            self.port = bind(self._router, host, port)
+            self.port = bind(self._router, "127.0.0.1", 0)
         except Exception:
             self._context.term()
             raise
-        self.address = f"{host}:{self.port}"
+        self.address = f"127.0.0.1:{self.port}"
         self._bell = WakeUp()
 
     def admit(self, port: int, token: str) -> None:
@@ -133,7 +130,6 @@ class ControlLink:
         self.socket = make_socket(
             self._context, zmq.DEALER, None, server=False, high_water=MESSAGES_QUEUED_MAX, bytes_max=MESSAGE_BYTES_MAX
         )
-        self.dropped = 0
         try:
             self.socket.connect(where)
         except zmq.ZMQError as error:
@@ -162,9 +158,7 @@ class ControlLink:
             return found
         for parts in receive_all(self.socket):
             message = decode_message(_to_worker, parts[0]) if len(parts) == 1 else None
-            if message is None:
-                self.dropped += 1
-            else:
+            if message is not None:
                 found.append(message)
         return found
 

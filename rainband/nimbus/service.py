@@ -98,7 +98,7 @@ class NimbusService:
     copies of bundles.
     """
 
-    def __init__(self, config: Config, clock: Clock | None = None) -> None:
+    def __init__(self, config: Config) -> None:
         keys = cluster_keys(config["keys.dir"])
         opened = open_storage(config)
         try:
@@ -108,18 +108,18 @@ class NimbusService:
             raise
         if is_in_pod() and not is_loopback(config["nimbus.host"]):
             server.listen_on_loopback()  # where `kubectl port-forward` connects
-        given = clock if clock is not None else SystemClock()
+        clock = SystemClock()
         expiry_s = config["nimbus.upload.expiry.secs"]
         make_copies = partial(
             BundleReplication,
             opened.store,
             opened.blobs,
             keys=keys,
-            clock=given,
+            clock=clock,
             remote_bundles=opened.remote_bundles,
             expiry_s=expiry_s,
         )
-        self._assemble(config, given, opened, server, make_copies)
+        self._assemble(config, clock, opened, server, make_copies)
 
     def _assemble(
         self,

@@ -43,8 +43,8 @@ class LetterStore:
     Each kind has its own limit, so that a flood of late rows evicts no dead letter. `version` grows with each change.
     """
 
-    def __init__(self, keeping: Keeping | None = None) -> None:
-        self.keeping = keeping
+    def __init__(self) -> None:
+        self.keeping: Keeping | None = None
         self.dead_letters = self.late = self.evicted = self.replayed = 0
         self.late_by_s = 0.0
         self.failed_again = 0  # the dead letters that a replay has caused
