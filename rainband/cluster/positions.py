@@ -82,6 +82,3 @@ class MemoryPositions:
 
     def put_many(self, positions: Mapping[tuple[str, int], bytes]) -> None:
         self._positions.update(positions)
-
-    def close(self) -> None:
-        """Do nothing."""

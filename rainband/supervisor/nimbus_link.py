@@ -67,14 +67,11 @@ class NimbusLink:
         self._out: queue.SimpleQueue[SupervisorHeartbeat | PassStates | PassPart | None] = queue.SimpleQueue()
         self._bell = WakeUp()
         self._news: queue.SimpleQueue[NimbusEvent] = queue.SimpleQueue()
-        self.busy = False
         self._thread = threading.Thread(target=self._run, name="uplink", daemon=True)
         self._thread.start()
 
     def report(self, heartbeat: SupervisorHeartbeat) -> None:
-        """Send a heartbeat. Exactly one answer or failure follows, and `busy` is true until it is taken."""
-        assert not self.busy
-        self.busy = True
+        """Send a heartbeat. Exactly one answer or failure follows. Send the next one only after taking it."""
         self._out.put(heartbeat)
         self._bell.ring()
 
@@ -87,10 +84,7 @@ class NimbusLink:
         """All events since the last call."""
         found: list[NimbusEvent] = []
         while not self._news.empty():
-            news = self._news.get()
-            if not isinstance(news, NimbusPush):
-                self.busy = False
-            found.append(news)
+            found.append(self._news.get())
         return found
 
     def close(self, goodbye: SupervisorHeartbeat | None = None) -> None:

@@ -41,9 +41,6 @@ class LogFile(io.RawIOBase):
     def fileno(self) -> int:
         return 1
 
-    def isatty(self) -> bool:
-        return False
-
     def close(self) -> None:
         """Stay open, because two streams share this file."""
 

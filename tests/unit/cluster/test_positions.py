@@ -20,8 +20,9 @@ def test_the_newest_position_of_each_task_is_kept(kind: str, tmp_path: Path) -> 
     positions.put_many({("lines", 0): b"c"})
     positions.put_many({})
     assert [positions.get("lines", 0), positions.get("lines", 1), positions.get("other", 0)] == [b"c", b"b", b""]
-    positions.close()
-    positions.close()
+    if isinstance(positions, PositionStore):
+        positions.close()
+        positions.close()
 
 
 def test_they_outlive_the_worker_and_workers_share_the_file(tmp_path: Path) -> None:
