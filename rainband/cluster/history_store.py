@@ -97,14 +97,7 @@ class HistoryStore:
 
     def read(self, name: str, since: float) -> list[HistoryPoint]:
         """At most POINTS_MAX points since a wall time. If there are more, some are merged."""
-        if self._connection is None:
-            return []
-        try:
-            asked = "SELECT point FROM points WHERE name = ? AND at > ?"
-            rows = self._connection.execute(asked, (name, since)).fetchall()
-        except sqlite3.Error as error:
-            self._fail(error)
-            return []
+        rows = self._execute("SELECT point FROM points WHERE name = ? AND at > ?", name, since)
         points = [decode(row[0]) for row in rows]
         if len(points) <= POINTS_MAX:
             return points
@@ -112,41 +105,23 @@ class HistoryStore:
 
     def save_errors(self, topology_id: str, errors: tuple[ErrorRecord, ...], at: float) -> None:
         """Replace the errors of a topology."""
-        if self._connection is not None:
-            try:
-                self._connection.execute(
-                    "INSERT OR REPLACE INTO errors VALUES (?, ?, ?)", (topology_id, at, encode(errors))
-                )
-            except sqlite3.Error as error:
-                self._fail(error)
+        self._execute("INSERT OR REPLACE INTO errors VALUES (?, ?, ?)", topology_id, at, encode(errors))
 
     def errors(self) -> dict[str, tuple[ErrorRecord, ...]]:
         """The saved errors by topology id."""
-        if self._connection is None:
-            return {}
-        try:
-            rows = self._connection.execute("SELECT topology_id, errors FROM errors").fetchall()
-        except sqlite3.Error as error:
-            self._fail(error)
-            return {}
+        rows = self._execute("SELECT topology_id, errors FROM errors")
         return self._decode_each(rows, decode_errors)
 
     def save_totals(self, totals: dict[str, SavedTotals]) -> None:
         """Replace the totals of all topologies."""
-        if self._connection is not None:
-            try:
-                self._connection.execute("INSERT OR REPLACE INTO totals VALUES (1, ?)", (encode(totals),))
-            except sqlite3.Error as error:
-                self._fail(error)
+        self._execute("INSERT OR REPLACE INTO totals VALUES (1, ?)", encode(totals))
 
     def totals(self) -> dict[str, SavedTotals]:
         """The saved totals by topology id, without those that are damaged."""
-        if self._connection is None:
-            return {}
+        rows = self._execute("SELECT totals FROM totals")
         try:
-            row = self._connection.execute("SELECT totals FROM totals").fetchone()
-            stored = split_totals(row[0]) if row else {}
-        except (sqlite3.Error, msgspec.DecodeError) as error:
+            stored = split_totals(rows[0][0]) if rows else {}
+        except msgspec.DecodeError as error:
             self._fail(error)
             return {}
         return self._decode_each(stored.items(), decode_totals)
@@ -155,6 +130,14 @@ class HistoryStore:
         if self._connection is not None:
             self._connection.close()
             self._connection = None
+
+    def _execute(self, statement: str, *values: object) -> list[Any]:
+        """Return the rows of a statement, or none if the database is closed or fails."""
+        try:
+            return self._connection.execute(statement, values).fetchall() if self._connection is not None else []
+        except sqlite3.Error as error:
+            self._fail(error)
+            return []
 
     def _decode_each(self, rows: Iterable[tuple[str, Any]], decode_row: Callable[[Any], T]) -> dict[str, T]:
         """Decode the record of each topology separately, so that a damaged one costs only its own topology."""

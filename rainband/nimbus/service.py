@@ -260,7 +260,7 @@ class NimbusService:
         self._opened.store.close()
         if self._nimbus is not None:
             self._history.save_totals(self._nimbus.totals, float("inf"))
-        self._history.close()
+        self._history.store.close()
         self._ports.close()
         self._server.close()
 
@@ -292,8 +292,8 @@ class NimbusService:
                 now,
                 address=self.address,
                 above=self._above,
-                errors=self._history.errors(),
-                totals=self._history.totals(),
+                errors=self._history.store.errors(),
+                totals=self._history.store.totals(),
                 writes_manifests=True,
             )
         except ClusterUnavailable as error:
@@ -526,11 +526,11 @@ class NimbusService:
         self._look_who_leads(self.clock.now())
 
     def _record_history(self, nimbus: NimbusCore, now: float) -> None:
-        wall, before = self.clock.wall(), self._history.trouble
+        wall, before = self.clock.wall(), self._history.store.trouble
         self._history.look(lambda request: nimbus.handle(request, now, wall), now, wall)
         self._history.save_totals(nimbus.totals, now)
-        if self._history.trouble and not before:
-            log.warning("%s", self._history.trouble)
+        if self._history.store.trouble and not before:
+            log.warning("%s", self._history.store.trouble)
 
     def _push(self, supervisor: str, request: HeartbeatWanted) -> None:
         peer = self._peers.get(supervisor)

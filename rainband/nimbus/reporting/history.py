@@ -21,7 +21,7 @@ class HistoryRecorder:
     """`ask` queries the core like any client. Topologies take turns, so that many of them do not cause a burst."""
 
     def __init__(self, store: HistoryStore) -> None:
-        self._store = store
+        self.store = store
         self._last: dict[str, tuple[float, str, HistoryPoint]] = {}
         self._errors: dict[str, tuple[ErrorRecord, ...]] = {}
         self._names: list[str] = []
@@ -29,11 +29,6 @@ class HistoryRecorder:
         self._next_at = 0.0
         self._totals_at = 0.0
         self._began_at = float("inf")
-
-    @property
-    def trouble(self) -> str:
-        """The reason why no history is recorded, or ''."""
-        return self._store.trouble
 
     def look(self, ask: Callable[[Request], Response], now: float, wall: float) -> None:
         """Record the next topology. Call this about once a second."""
@@ -61,33 +56,23 @@ class HistoryRecorder:
                 if earlier is not None and found.at > earlier.at:
                     # A rescaled topology has another id too, but its uptime and its totals continue.
                     is_new_version = topology_id != statistics.topology_id and not has_same_start(earlier, found)
-                    self._store.append(name, between(earlier, found, is_new_version))
+                    self.store.append(name, between(earlier, found, is_new_version))
                 self._save_errors(name, statistics.topology_id, ask(GetErrors(name)), wall)
 
     def _save_errors(self, name: str, topology_id: str, answer: Response, wall: float) -> None:
         if isinstance(answer, Errors) and answer.errors != self._errors.get(name, ()):
             self._errors[name] = answer.errors
-            self._store.save_errors(topology_id, answer.errors, wall)
-
-    def errors(self) -> dict[str, tuple[ErrorRecord, ...]]:
-        """The saved errors by topology id, for a Nimbus that has just started."""
-        return self._store.errors()
+            self.store.save_errors(topology_id, answer.errors, wall)
 
     def save_totals(self, totals: Callable[[], dict[str, SavedTotals]], now: float) -> None:
         """Store the totals of all topologies, if that is due."""
         if now >= self._totals_at:
             self._totals_at = now + TOTALS_S
-            self._store.save_totals(totals())
-
-    def totals(self) -> dict[str, SavedTotals]:
-        return self._store.totals()
+            self.store.save_totals(totals())
 
     def answer(self, request: GetHistory, wall: float) -> History:
         """The requested points, even of a topology that no longer exists."""
-        return History(tuple(self._store.read(request.name, wall - request.seconds)))
-
-    def close(self) -> None:
-        self._store.close()
+        return History(tuple(self.store.read(request.name, wall - request.seconds)))
 
 
 def has_same_start(one: HistoryPoint, other: HistoryPoint) -> bool:

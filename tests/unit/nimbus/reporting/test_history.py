@@ -105,8 +105,8 @@ def test_errors_are_known_after_a_restart(tmp_path: Path) -> None:
     recorder = HistoryRecorder(HistoryStore(tmp_path))
     core.errors = (ErrorRecord("bolt", 1, "host", 6700, DAY, "ValueError: no", "Traceback ...", count=3),)
     core.run(recorder, 21)
-    recorder.close()
-    assert HistoryRecorder(HistoryStore(tmp_path)).errors() == {"a-1": core.errors, "b-1": core.errors}
+    recorder.store.close()
+    assert HistoryStore(tmp_path).errors() == {"a-1": core.errors, "b-1": core.errors}
 
 
 def day(store: HistoryStore, seconds: int) -> None:
