@@ -16,7 +16,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from rainband.buckets import sync_directory
+from rainband.buckets import locked, sync_directory
 from rainband.cluster.store import (
     FIRST_FORMAT,
     FORMAT,
@@ -147,7 +147,9 @@ def open_database(path: Path, *, synchronous: str = "FULL") -> sqlite3.Connectio
         raise Refused(f"cannot write {path}: {error.strerror}", "Its directory must be yours, mode 0700") from None
     connection = sqlite3.connect(path, isolation_level=None, timeout=5.0, check_same_thread=False)
     try:
-        with _alone_in(path.parent):
+        # If two processes switch a new file to WAL at once, SQLite fails in one of them. This locks the directory,
+        # because SQLite uses the locks of the file itself.
+        with locked(path.parent):
             connection.execute("PRAGMA journal_mode = WAL")
         connection.execute(f"PRAGMA synchronous = {synchronous}")
         connection.execute("PRAGMA trusted_schema = OFF")
@@ -156,20 +158,6 @@ def open_database(path: Path, *, synchronous: str = "FULL") -> sqlite3.Connectio
         connection.close()
         raise StoreError(f"{path}: {error}", disk_error_fix(error, path.parent)) from error
     return connection
-
-
-@contextmanager
-def _alone_in(directory: Path) -> Iterator[None]:
-    """Let only one process at a time continue. If two switch a new file to WAL at once, SQLite fails in one of them.
-
-    This locks the directory, because SQLite uses the locks of the file itself.
-    """
-    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX)
-        yield
-    finally:
-        os.close(descriptor)
 
 
 def take_lock(directory: Path) -> int:

@@ -10,12 +10,10 @@ or missing only makes the start slower.
 from __future__ import annotations
 
 import contextlib
-import fcntl
-import os
 import shutil
-from collections.abc import Iterator
 from pathlib import Path
 
+from rainband.buckets import locked
 from rainband.checkpoints.assignments import needed_files
 from rainband.checkpoints.database import move_database
 from rainband.checkpoints.preloading import preload
@@ -31,7 +29,7 @@ def warm_up(topologies: Path, savepoint: Checkpoint, plan: Plan, future: WarmUp,
     """Fetch and load what a future worker needs, as far as that has not been done. Raises StoreError or OSError."""
     directory = warm_directory(topologies, savepoint.taken_from, future.port)
     directory.mkdir(mode=0o700, exist_ok=True)
-    with locked(directory):
+    with locked(directory):  # the process of a warm-up that was cancelled may not have ended yet
         shares = needed_files(savepoint, plan, future.tasks)
         files = SavepointFiles(savepoint, shares, topologies, directory, call)
         for digest in shares:
@@ -52,14 +50,3 @@ def take_over(home: Path, port: int, taken_from: str, fetched: Path) -> None:
             move_database(database_path(warm, port), own)
             shutil.rmtree(fetched, ignore_errors=True)
             warm.rename(fetched)
-
-
-@contextlib.contextmanager
-def locked(directory: Path) -> Iterator[None]:
-    """Wait for the process of a warm-up that was cancelled, but has not ended yet."""
-    handle = os.open(directory, os.O_RDONLY | os.O_CLOEXEC)
-    try:
-        fcntl.flock(handle, fcntl.LOCK_EX)
-        yield
-    finally:
-        os.close(handle)
