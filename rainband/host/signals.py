@@ -1,10 +1,12 @@
-"""Signal handlers for processes that run user code, which may fork."""
+"""Signal handlers for the daemons, and for processes that run user code, which may fork."""
 
 from __future__ import annotations
 
 import os
 import signal
-from collections.abc import Callable, Sequence
+import threading
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from types import FrameType
 from typing import Any
 
@@ -31,3 +33,23 @@ def handle_signals(numbers: Sequence[int], handler: Callable[[int, FrameType | N
 
     os.register_at_fork(before=block, after_in_parent=unblock, after_in_child=restore)
     return before
+
+
+@contextmanager
+def stop_on_signals(stop: Callable[[], None]) -> Iterator[list[int]]:
+    """Call `stop` on SIGTERM and SIGINT. Yields the list of received signals. Does nothing off the main thread."""
+    received: list[int] = []
+    if threading.current_thread() is not threading.main_thread():
+        yield received
+        return
+
+    def handle(number: int, frame: object) -> None:
+        received.append(number)
+        stop()
+
+    before = {number: signal.signal(number, handle) for number in (signal.SIGTERM, signal.SIGINT)}
+    try:
+        yield received
+    finally:
+        for number, handler in before.items():
+            signal.signal(number, handler)

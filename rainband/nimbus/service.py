@@ -5,8 +5,8 @@ from __future__ import annotations
 import logging
 import signal
 import threading
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 
 import msgspec
@@ -20,6 +20,7 @@ from rainband.config.sources import expand_home
 from rainband.errors import ClusterUnavailable, InvalidTopology, RainbandError, StoreError, SupervisorReplaced
 from rainband.host.disk_space import disk_space
 from rainband.host.pods import is_in_pod, read_revision
+from rainband.host.signals import stop_on_signals
 from rainband.messaging.keys import cluster_keys
 from rainband.messaging.rpc import RpcServer, error_of, failure_of
 from rainband.messaging.sockets import is_loopback
@@ -83,7 +84,7 @@ def run(config: Config, beside: Callable[[NimbusService], AbstractContextManager
     """
     service = NimbusService(config)
     try:
-        with stop_on_signals(service) as received, beside(service):
+        with stop_on_signals(service.stop) as received, beside(service):
             service.serve()
     finally:
         service.close()
@@ -536,23 +537,3 @@ class NimbusService:
         peer = self._peers.get(supervisor)
         if peer is not None and not self._server.push(peer, request):
             del self._peers[supervisor]
-
-
-@contextmanager
-def stop_on_signals(service: NimbusService) -> Iterator[list[int]]:
-    """Stop the service on SIGTERM and SIGINT. Yields the list of received signals. Does nothing off the main thread."""
-    received: list[int] = []
-    if threading.current_thread() is not threading.main_thread():
-        yield received
-        return
-
-    def stop(number: int, frame: object) -> None:
-        received.append(number)
-        service.stop()
-
-    before = {number: signal.signal(number, stop) for number in (signal.SIGTERM, signal.SIGINT)}
-    try:
-        yield received
-    finally:
-        for number, handler in before.items():
-            signal.signal(number, handler)

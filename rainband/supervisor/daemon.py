@@ -13,11 +13,9 @@ import os
 import platform
 import queue
 import select
-import signal
 import threading
 from collections.abc import Iterable
 from pathlib import Path
-from types import FrameType
 
 import msgspec
 
@@ -37,6 +35,7 @@ from rainband.host.heartbeat_budget import PositionTurns
 from rainband.host.messages import Assign, ToWorker
 from rainband.host.pods import is_in_pod, read_revision
 from rainband.host.sent_files import have_sent
+from rainband.host.signals import stop_on_signals
 from rainband.logs.output import own_output
 from rainband.messaging.keys import Keys, key_file
 from rainband.messaging.network import ZmqNetwork
@@ -553,19 +552,9 @@ def run(config: Config, *, slots: int | None = None, stop_workers: bool = False)
     host = choose_host(config)
     chosen = ports.slot_ports(config.layer(config.plain(), {"supervisor.host": host}), disk, slots)
     with ports.claimed(chosen):
-        _run_until_signal(Supervisor(config, disk, chosen, host, stop_workers=stop_workers))
-
-
-def _run_until_signal(supervisor: Supervisor) -> None:
-    def end(number: int, frame: FrameType | None) -> None:
-        supervisor.stop()
-
-    before = {number: signal.signal(number, end) for number in (signal.SIGTERM, signal.SIGINT)}
-    try:
-        supervisor.run()
-    finally:
-        for number, handler in before.items():
-            signal.signal(number, handler)
+        supervisor = Supervisor(config, disk, chosen, host, stop_workers=stop_workers)
+        with stop_on_signals(supervisor.stop):
+            supervisor.run()
 
 
 def _words(controllers: dict[int, SlotController]) -> str:
