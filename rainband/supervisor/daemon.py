@@ -9,13 +9,13 @@ from __future__ import annotations
 import contextlib
 import importlib.metadata
 import logging
-import os
 import platform
 import queue
 import select
 import threading
 from collections.abc import Iterable
 from pathlib import Path
+from secrets import randbits
 
 import msgspec
 
@@ -102,7 +102,7 @@ class Supervisor:
         self.beat_s = float(config["worker.heartbeat.frequency.secs"])
         self.memory_mb: int | None = config["supervisor.worker.memory.mb"]
         self.log_format: str = config["log.format"]
-        self.incarnation = random_id()
+        self.incarnation = randbits(63) or 1
         self.controllers = {port: SlotController(port, self) for port in sorted(set(slots))}
         self.core = SupervisorCore(
             disk.memory,
@@ -539,11 +539,6 @@ class Supervisor:
             self.network.close()
         self.remember()
         self.disk.close()
-
-
-def random_id() -> int:
-    """63 random bits from the operating system, never 0."""
-    return int.from_bytes(os.urandom(8), "little") >> 1 or 1
 
 
 def run(config: Config, *, slots: int | None = None, stop_workers: bool = False) -> None:

@@ -26,6 +26,7 @@ import sys
 import threading
 import traceback
 from pathlib import Path
+from secrets import randbits
 from types import FrameType
 from typing import NoReturn
 
@@ -134,7 +135,7 @@ class WorkerProcess:
         self.own_log = spare.own_log if spare else OwnLog(log, arguments.log_format == "json", self._line_origin)
         self.log_levels = LogLevels()
         self.profiler = Profiler(self.clock)
-        self.incarnation = _random_id()
+        self.incarnation = randbits(63) or 1
         self.loading = SYSTEM
         # This clock also runs while the machine is suspended.
         self.last_pass_at = self.clock.since_boot()
@@ -262,7 +263,7 @@ class WorkerProcess:
                 network=self.network,
                 load=load,
                 custom=custom,
-                seed=_random_id(),
+                seed=randbits(63) or 1,
                 clock=self.clock,
                 instruments=self.executing,
                 positions=TolerantPositions(PositionStore(self.home / POSITIONS)),
@@ -569,11 +570,6 @@ class WorkerProcess:
             threading.Event().wait(0.02)
             self.supervisor_link.renew()
         return True
-
-
-def _random_id() -> int:
-    """63 random bits from the operating system, never 0."""
-    return int.from_bytes(os.urandom(8), "little") >> 1 or 1
 
 
 def _starved_s() -> float:
