@@ -78,9 +78,6 @@ class ListTable(Table):
         if added:
             self.read(None).extend(added)
 
-    def set_aside(self) -> None:
-        """Nothing to do: each view knows its row."""
-
     def check(self) -> None:
         for view in self.views.values():
             if view.changed:  # most of these items were only read
@@ -250,9 +247,6 @@ class MapTable(Table):
         view = self.read(None)
         for key, value in added.items():
             view[key] = self.merged(view[key], value) if key in view else value
-
-    def set_aside(self) -> None:
-        """Nothing to do: each view knows its row."""
 
     def check(self) -> None:
         for view in self.views.values():

@@ -228,9 +228,6 @@ class InPlaceTable(Table):
 
     # The end of a call
 
-    def set_aside(self) -> None:
-        """Nothing to do: each draft knows its row."""
-
     def check(self) -> None:
         self.raise_failure()
         for draft in self.used:

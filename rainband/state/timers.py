@@ -165,9 +165,6 @@ class Timers(SavedPart):
         row = self.rows.find_record(self.call.key, name)
         return row is not None and row.value is not ABSENT
 
-    def set_aside(self) -> None:
-        """Nothing to do: timers belong to the key, whichever record the call works on."""
-
     def check(self) -> None:
         """Nothing to do: times are checked when they are set."""
 
