@@ -13,6 +13,7 @@ from hashlib import sha256
 
 import msgspec
 
+from rainband.topology.following import components_above
 from rainband.topology.plan import ComponentPlan, Plan
 
 GROWTH = "growth"  # the entry of a layout that has a `Growth` as JSON. It is not compared
@@ -94,18 +95,9 @@ class NewColumns:
         """If a step above had values for it already, it would take back rows that differ from those stored here."""
         if self._growths[name].is_source:
             return True
-        holders = [
-            each for each in self._above(name) if each in self._growths and column in self._growths[each].columns
-        ]
+        above = [component.id for component in components_above(self._new, name)]
+        holders = [each for each in above if each in self._growths and column in self._growths[each].columns]
         return bool(holders) and all(column in self._found.get(each, ()) for each in holders)
-
-    def _above(self, name: str) -> set[str]:
-        found, waiting = set[str](), [name]
-        while waiting:
-            sources = {source.component for source in self._new.components[waiting.pop()].inputs} - found
-            found |= sources
-            waiting += sources
-        return found
 
 
 def _added_to(content: str, growth: Growth) -> list[str]:

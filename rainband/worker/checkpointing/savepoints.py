@@ -49,6 +49,7 @@ from rainband.state.pickles import ClassChanged
 from rainband.state.rows import Saved
 from rainband.state.values import copied
 from rainband.sums import Addend
+from rainband.topology.following import spouts_above
 from rainband.topology.plan import Plan
 from rainband.topology.whole_rows import refitted
 from rainband.watermarks.progress import BEGINNING, END, SavedWatermark
@@ -279,10 +280,7 @@ class Redistribution:
         """Whether it is a bolt with windows, and all spouts above it had finished. END then follows its watermark."""
         if "window" not in self.new.components[name].layout:
             return False
-        above = [name]
-        for each in above:  # which grows
-            above += {source.component for source in self.new.components[each].inputs}.difference(above)
-        spouts = [self.spouts.get(each) for each in above if self.new.components[each].kind == "spout"]
+        spouts = [self.spouts.get(each) for each in spouts_above(self.new, name)]
         return all(states and all(finished for _, finished, _ in states.values()) for states in spouts)
 
     def _first_watermarks(self) -> dict[str, float]:
