@@ -16,6 +16,7 @@ from typing import Any
 
 from rainband.topology import components
 from rainband.topology.call_timeouts import problems_of_call_timeout
+from rainband.topology.class_code import codes_of
 from rainband.topology.components import (
     Component,
     ManualBolt,
@@ -231,11 +232,8 @@ def never_finishes(kind: type) -> bool:
     """Whether no method of a spout's class mentions `finish`."""
     owners = [owner for owner in kind.__mro__ if owner.__module__ != components.__name__]
     members = [inspect.unwrap(value) for owner in owners for value in vars(owner).values() if inspect.isfunction(value)]
-    return not any(_mentions(member.__code__, "finish") for member in members if inspect.isfunction(member))
-
-
-def _mentions(code: CodeType, name: str) -> bool:
-    return name in code.co_names or any(_mentions(each, name) for each in code.co_consts if isinstance(each, CodeType))
+    codes = codes_of([member for member in members if inspect.isfunction(member)])
+    return not any("finish" in code.co_names for code in codes)
 
 
 def _message_ids(tree: ast.AST) -> Iterator[ast.expr]:

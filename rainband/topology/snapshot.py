@@ -20,13 +20,14 @@ import io
 import pickle
 import sys
 from collections.abc import Iterable, Iterator, Mapping
-from types import CodeType, FunctionType, ModuleType
+from types import FunctionType, ModuleType
 from typing import Any, NewType
 
 import cloudpickle  # type: ignore[import-untyped]
 import msgspec
 
 from rainband.errors import InvalidTopology
+from rainband.topology.class_code import codes_of
 from rainband.topology.components import Component
 from rainband.topology.declared import Snapshot
 from rainband.topology.struct_classes import with_fields
@@ -238,10 +239,7 @@ def _code_copied_with(component: object, by_name: bool) -> list[Any]:
 def _globals_of(parts: Iterable[object]) -> Iterator[tuple[str, object]]:
     """The names and values of the globals that the functions among `parts` read."""
     for function in [part for part in parts if isinstance(part, FunctionType)]:
-        codes = [function.__code__]
-        for code in codes:  # which grows
-            codes += [inner for inner in code.co_consts if isinstance(inner, CodeType)]
-        instructions = [instruction for code in codes for instruction in dis.get_instructions(code)]
+        instructions = [instruction for code in codes_of([function]) for instruction in dis.get_instructions(code)]
         names = [instruction.argval for instruction in instructions if instruction.opname == "LOAD_GLOBAL"]
         for name in dict.fromkeys(names):
             yield name, function.__globals__.get(name)
