@@ -227,7 +227,7 @@ class Engine:
                 if now >= host.core.heartbeat_at and host.beats(now):
                     self._beat(host, now, wall)
                     self._tick_at = now
-                    deadline = min(deadline, host.beat_at)
+                    deadline = min(deadline, host.core.heartbeat_at)
         if now >= self._tick_at:
             self._push(now, wall)
         self._collect()

@@ -103,11 +103,6 @@ class LocalSupervisor:
 
     # Nimbus
 
-    @property
-    def beat_at(self) -> float:
-        """When the next heartbeat is due."""
-        return self.core.heartbeat_at
-
     def beats(self, now: float) -> bool:
         """Whether a heartbeat is due. While workers are busy it comes a little later than the current moment.
 
@@ -211,7 +206,7 @@ class LocalSupervisor:
         """Give each worker one pass. Returns when the next pass is due."""
         self.busy = False
         if not self._used:
-            return self.beat_at
+            return self.core.heartbeat_at
         if self.core.death_notices:
             self._send_death_notices(now)
         deadline = NEVER

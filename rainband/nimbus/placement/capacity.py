@@ -13,7 +13,7 @@ from rainband.nimbus.entries import TopologyEntry
 from rainband.nimbus.hosts.registry import SupervisorRegistry
 from rainband.nimbus.placement import assignments, packing
 from rainband.nimbus.placement.scheduler import Schedule
-from rainband.nimbus.reporting import views
+from rainband.nimbus.reporting.event_log import count_of
 from rainband.records.placement import Executor, Slot
 
 
@@ -169,6 +169,6 @@ def _check_slots(entry: TopologyEntry, wanted: int, usable: int) -> None:
     """Check that there is a usable slot for each wanted worker. Raises Refused."""
     if usable < wanted:
         raise Refused(
-            f"{entry.name} cannot have {wanted} workers: {views.count_slots(usable)} free or its own",
+            f"{entry.name} cannot have {wanted} workers: {count_of(usable, 'slot')} free or its own",
             "Use fewer workers, or start another supervisor",
         )

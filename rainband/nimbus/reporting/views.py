@@ -21,6 +21,7 @@ from rainband.errors import (
 from rainband.nimbus.deploys.lifecycle import Phase
 from rainband.nimbus.entries import TopologyEntry, unreadable
 from rainband.nimbus.hosts.registry import SupervisorRegistry
+from rainband.nimbus.reporting.event_log import count_of
 from rainband.records.requests import Done
 from rainband.records.statistics import ClusterSummary, TopologySummary
 
@@ -54,12 +55,8 @@ def submit_answer(entry: TopologyEntry, missing: int) -> Done:
     """The answer to its Submit."""
     if entry.assignment is not None:
         return Done(entry.topology_id)
-    return Done(entry.topology_id, f"needs {count_slots(entry.workers_wanted)}, {entry.workers_wanted - missing} free")
-
-
-def count_slots(number: int) -> str:
-    """`1 slot`, `2 slots`."""
-    return f"{number} slot" + ("" if number == 1 else "s")
+    wanted = entry.workers_wanted
+    return Done(entry.topology_id, f"needs {count_of(wanted, 'slot')}, {wanted - missing} free")
 
 
 def uptime_s(entry: TopologyEntry, wall: float) -> float:

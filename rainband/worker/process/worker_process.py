@@ -534,11 +534,11 @@ class WorkerProcess:
         """
         records = []
         bolts = self.worker.wiring.local_bolts
-        stuck, runner_of = self.diagnostics.stuck(bolts.values(), now), self.worker.offloop.runner_of
+        stuck, runner_of = self.diagnostics.standstills.check(bolts.values(), now), self.worker.offloop.runner_of
         found = [
             (local_task, text, runner_of[local_task.task].stack(local_task.component)) for local_task, text in stuck
         ]
-        found += [(bolts[task], text, "") for task, text in self.diagnostics.leaking(bolts.values(), now)]
+        found += [(bolts[task], text, "") for task, text in self.diagnostics.leaks.check(bolts.values(), now)]
         for local_task, text, stack in found:
             who = local_task.component, local_task.task
             logger.warning("component '%s', task %d: %s\n%s", *who, text, stack, extra=about(*who))
