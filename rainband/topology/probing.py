@@ -8,19 +8,10 @@ from itertools import pairwise
 from rainband.records.placement import Assignment
 from rainband.records.probes import AskProbe, LoopBlocked, Probe, ProbedPath, ProbeProgress, StuckAt, TaskDelay
 from rainband.records.questions import WorkerAnswer
-from rainband.topology.plan import Plan
+from rainband.topology.plan import Plan, consumers_of
 
 PATHS_MAX = 100
 SILENT_S = 3.0
-
-
-def consumers_of(plan: Plan) -> dict[str, list[str]]:
-    """The bolts that subscribe to each component."""
-    found: dict[str, list[str]] = {name: [] for name in plan.components}
-    for name, component in sorted(plan.components.items()):
-        for source in {source.component for source in component.inputs}:
-            found[source].append(name)
-    return found
 
 
 def paths_of(plan: Plan) -> list[tuple[str, ...]]:
@@ -28,7 +19,7 @@ def paths_of(plan: Plan) -> list[tuple[str, ...]]:
 
     Their number can grow exponentially. Beyond PATHS_MAX, a way only forks into subscriptions that no other has taken.
     """
-    consumers = consumers_of(plan)
+    consumers = consumers_of(plan.components)
     todo: deque[tuple[str, ...]] = deque([(name,) for name, one in plan.components.items() if one.kind == "spout"])
     found: list[tuple[str, ...]] = []
     forked: set[str] = set()

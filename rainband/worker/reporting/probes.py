@@ -15,7 +15,7 @@ import msgspec
 
 from rainband.errors import WireError, without_passwords
 from rainband.records.probes import AskProbe, MarkerPassed, ProbeProgress, TaskDelay
-from rainband.topology.probing import consumers_of
+from rainband.topology.plan import consumers_of
 from rainband.worker.bolts.task import BoltTask
 from rainband.worker.checkpointing.protocol import BARRIER
 from rainband.worker.flow.flush import Flusher
@@ -84,7 +84,7 @@ class WorkerProbes:
     def __init__(self, wiring: Wiring, flusher: Flusher) -> None:
         self.wiring = wiring
         self.flusher = flusher
-        self.consumers = consumers_of(wiring.plan)
+        self.consumers = consumers_of(wiring.plan.components)
         self.open: dict[str, OpenProbe] = {}
         self.is_busy = False
 
