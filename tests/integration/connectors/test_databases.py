@@ -8,6 +8,7 @@ from random import Random
 import psycopg
 import pytest
 from msgspec import UNSET
+from pydantic import AliasPath, BaseModel, Field, model_validator
 from servers import free_port
 from servers.daemon import PASSWORD
 from servers.postgres import LogicalPostgres
@@ -210,6 +211,50 @@ def test_what_each_change_has(db, fetch, unchanged):
         db.run("ALTER TABLE notes REPLICA IDENTITY FULL; UPDATE notes SET more = 2; TRUNCATE notes")
         before = {"id": 1, "text": LARGE, "more": 1}
         assert changes.take(2) == [(1, LARGE, "update", before), (None, None, "truncate", None)]
+
+
+class Measured(BaseModel):
+    id: int
+    size: int = 0
+
+    @model_validator(mode="before")
+    @classmethod
+    def measure(cls, record):
+        return record | {"size": len(record.get("text", ""))}
+
+
+class Nested(BaseModel):
+    id: int
+    text: str
+    size: int = Field(0, validation_alias=AliasPath("details", "size"))
+
+
+def mirrored(spout):
+    return reading(spout, topology=piped("mirror", spout, SqlSink("copy", secret="s", key=["id"])))
+
+
+@pytest.mark.parametrize(("model", "values"), [(Measured, [len(LARGE)]), (Nested, [LARGE, 2])])
+def test_a_model_that_computes_fields_gets_large_values(db, model, values):
+    db.add([(1, LARGE)])
+    db.run("ALTER TABLE notes ADD details jsonb")
+    with mirrored(PostgresChanges("notes", url=db.url, of=model, snapshot=False)) as changes:
+        db.run("UPDATE notes SET details = jsonb_build_object('size', 2)")
+        assert changes.take(1) == [(1, *values, "update")]
+        assert changes.errors == []
+
+
+def test_a_large_value_that_a_validator_can_no_longer_get_is_reported_once(db):
+    db.add([(1, LARGE)])
+    with mirrored(PostgresChanges("notes", url=db.url, of=Measured, snapshot=False)) as changes:
+        db.run("UPDATE notes SET id = 1; UPDATE notes SET id = 1; DELETE FROM notes")
+        assert changes.take(3) == [(1, 0, "update"), (1, 0, "update"), (1, None, "delete")]
+        assert ["without its large column text" in str(error) for error in changes.errors] == [True]
+
+
+def test_a_key_that_only_a_validator_could_find_is_reported(db):
+    db.run("ALTER TABLE notes RENAME id TO number")
+    with mirrored(PostgresChanges("notes", url=db.url, of=Measured, snapshot=False)) as changes:
+        assert ["no field for the key column number" in str(error) for error in changes.errors] == [True]
 
 
 @pytest.mark.parametrize("sink", [SqlSink("copy", secret="s"), MqttSink("{table}", secret="s", retain=True)])
