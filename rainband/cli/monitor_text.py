@@ -41,7 +41,7 @@ def headline(now: Statistics, width: int) -> str:
 def explanations(now: Statistics) -> list[str]:
     """What is wrong, the worst first, then what limits the speed, and the late rows of earlier minutes."""
     texts = [_with_cure(finding, now) for finding in now.health.findings]
-    is_said = any(found.text == now.diagnosis.text for found in now.health.findings)
+    is_said = any(finding.text == now.diagnosis.text for finding in now.health.findings)
     if now.diagnosis.cause is Cause.FAILING:
         is_said = is_said or any(finding.component == now.diagnosis.component for finding in now.health.findings)
     texts += ["" if is_said else _with_cure(now.diagnosis, now), now.standstill, *held_rows(now)]

@@ -40,7 +40,7 @@ def fingerprint_class(kind: Any, hooks: frozenset[str]) -> str:
     """`hooks` are those of pickle's methods that the user has written."""
     fields = [(field.name, field.is_compared) for field in model_fields(kind)]
     named = kind.__members__ if issubclass(kind, Enum) else {}
-    members = [(name, one.name, *described(one.value, kind, set())) for name, one in named.items()]
+    members = [(name, member.name, *described(member.value, kind, set())) for name, member in named.items()]
     methods = ["__eq__", "__hash__", *sorted(hooks)]
     if hooks - {"__getstate__", "__setstate__"} or issubclass(kind, msgspec.Struct):  # pickle calls the class
         methods += CONSTRUCTORS
@@ -79,8 +79,8 @@ def described_code(code: CodeType, names: Mapping[str, object], kind: type, seen
         is_code = isinstance(constant, CodeType)
         yield from described_code(constant, names, kind, seen) if is_code else described(constant, kind, seen)
     used = [names[name] for name in code.co_names if name in names]
-    modules = [one for one in used if isinstance(one, ModuleType) and not is_fixed_module(one.__name__)]
-    classes = [one for one in [*kind.__mro__, *used] if isinstance(one, type) and can_change(one)]
+    modules = [value for value in used if isinstance(value, ModuleType) and not is_fixed_module(value.__name__)]
+    classes = [value for value in [*kind.__mro__, *used] if isinstance(value, type) and can_change(value)]
     used += [vars(owner)[name] for owner in [*modules, *classes] for name in code.co_names if name in vars(owner)]
     for value in used:
         yield from described(value, kind, seen)

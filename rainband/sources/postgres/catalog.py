@@ -252,5 +252,5 @@ class Catalog:
             return {}
         where = f"({listed(table.key)}) = {self.key_literal(table, key)}"
         with self._settings():
-            found = cells_of(self.connection.execute(f"SELECT {listed(present)} FROM {table.target} WHERE {where}"))
-        return {name: cell for row in found for name, cell in zip(present, row, strict=True) if cell is not None}
+            rows = cells_of(self.connection.execute(f"SELECT {listed(present)} FROM {table.target} WHERE {where}"))
+        return {name: cell for row in rows for name, cell in zip(present, row, strict=True) if cell is not None}
