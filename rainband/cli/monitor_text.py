@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from rainband.cli.failures import evictions, held_rows, labelled, late_rows, slow_states
 from rainband.cli.output import format_duration, one_line
-from rainband.metrics.diagnosis import sentence
+from rainband.metrics.diagnosis import percent, sentence
 from rainband.records.health import Finding, see, text_of
 from rainband.records.heartbeats import EventClock
 from rainband.records.statistics import Cause
@@ -182,7 +182,7 @@ def tasks(now: Statistics, width: int) -> str:
     rows = []
     for task in sorted(now.tasks, key=lambda task: (place.get(task.component, 0), task.task)):
         where = f"{task.host}:{task.port}" if task.port else "-"
-        keys = ", ".join([f"{one_line(key)} {share(part)}" for key, part in list(task.hot_keys.items())[:1]])
+        keys = ", ".join([f"{one_line(key)} {percent(part)}" for key, part in list(task.hot_keys.items())[:1]])
         is_spout = now.components[task.component].kind == "spout"
         rows.append((task.component, str(task.task), where, *flow(task, is_spout), keys))
     return columns(("component", "task", "worker", *FLOW[1:], "hot key"), rows, width, ("errors", "p50"))
@@ -198,8 +198,8 @@ def workers(now: Statistics, width: int) -> str:
             f"{worker.host}:{worker.port}",
             str(worker.pid or "-"),
             worker.state.lower(),
-            share(load.loop) if load is not None else "-",
-            share(load.cpu) if load is not None else "-",
+            percent(load.loop) if load is not None else "-",
+            percent(load.cpu) if load is not None else "-",
             f"{worker.rss_bytes / 1e6:,.0f} MB",
             number(worker.pending),
             str(worker.restarts),
@@ -217,8 +217,8 @@ def flow(part: ComponentStatistics | TaskStatistics, is_spout: bool) -> tuple[st
         latency(part.latency.p50_s),
         latency(part.latency.p99_s),
         "-" if is_spout else number(part.queued),
-        share(part.busy),
-        share(part.blocked),
+        percent(part.busy),
+        percent(part.blocked),
         number(part.errors),
     )
 
@@ -282,8 +282,3 @@ def latency(seconds: float) -> str:
     elif seconds < 0.9995:
         value, unit = seconds * 1e3, "ms"
     return f"{value:.{1 if value < 9.95 else 0}f} {unit}"
-
-
-def share(part: float) -> str:
-    """0.937 as 94%."""
-    return f"{100 * part:.0f}%"

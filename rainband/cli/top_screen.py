@@ -9,8 +9,9 @@ from typing import TYPE_CHECKING
 
 from rich.text import Text
 
-from rainband.cli.monitor_text import in_order, latency, name_counts, number, share
+from rainband.cli.monitor_text import in_order, latency, name_counts, number
 from rainband.cli.output import escape_controls, format_duration, one_line
+from rainband.metrics.diagnosis import percent
 
 if TYPE_CHECKING:
     from rainband.records.statistics import Statistics
@@ -125,7 +126,7 @@ def bar(busy: float, blocked: float) -> Text:
     waiting = min(round(blocked * BAR_WIDTH), BAR_WIDTH - working)
     rest = BAR_WIDTH - working - waiting
     return Text.assemble(
-        ("=" * working, BUSY), ("w" * waiting, BLOCKED), ("." * rest, QUIET), f"{share(max(busy, blocked)):>6}"
+        ("=" * working, BUSY), ("w" * waiting, BLOCKED), ("." * rest, QUIET), f"{percent(max(busy, blocked)):>6}"
     )  # fmt: skip
 
 
