@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import click
 from msgspec.structs import asdict
 
-from rainband.cli import options
+from rainband.cli import options, output
 from rainband.cli.output import format_duration, format_table, one_line, print_json, print_note, print_text
 from rainband.cli.shutdowns import ShutdownWatch
 from rainband.clock import SystemClock
@@ -193,10 +193,11 @@ def rebalance_command(
     running = client.topology(name)
     before, earlier = running.summary().assignment, running.statistics()
     shutdowns = ShutdownWatch(running)
-    running.rebalance(workers=workers, parallelism=executors, wait_s=wait_s, timeout_s=timeout_s)
+    with (logged := output.DeployOutput(as_json)).printing_log():
+        running.rebalance(workers=workers, parallelism=executors, wait_s=wait_s, timeout_s=timeout_s)
     seconds, statistics, after = round(clock.now() - began, 2), running.statistics(), running.summary()
     moved = moved_tasks(before, after.assignment)
-    plan, warnings = Plan.decode(after.plan), shutdowns.report(None, timeout_s)
+    plan, warnings = Plan.decode(after.plan), logged.warnings + shutdowns.report(None, timeout_s)
     if workers is not None and workers > statistics.workers_wanted:
         warnings.append(f"{workers} workers need at least {workers} executors, but {name} has {after.executors}")
     warnings += side_effects(earlier, moved, plan)

@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 from msgspec.structs import replace
 
 from rainband.client.blobs import Control, RetryingControl
-from rainband.client.deploys import deploy, rollback_target, with_fresh_savepoint
+from rainband.client.deploys import deploy, log, rollback_target, with_fresh_savepoint
 from rainband.client.letters import LetterClient
 from rainband.client.notebook import LiveView, is_in_kernel
 from rainband.client.profile import joined_profiles
@@ -31,6 +31,7 @@ from rainband.client.states import STATE_S, StateReader
 from rainband.client.table_notes import table_notes
 from rainband.client.tap import Tap, tap_question
 from rainband.client.trace import trace_rows
+from rainband.client.unacked_rows import describe_repeats
 from rainband.clock import Clock, SystemClock
 from rainband.config.settings import Config
 from rainband.durations import Seconds, in_seconds
@@ -279,16 +280,20 @@ class Running:
         """
         timeout_s = in_seconds(timeout_s)
         executors = check_executor_counts(parallelism)
-        self._control.call(
-            Rebalance(self.name, check_seconds(in_seconds(wait_s)), check_whole_number("workers", workers), executors)
-        )
+        wait_s, workers = check_seconds(in_seconds(wait_s)), check_whole_number("workers", workers)
+        old, earlier = self.summary().assignment, self.statistics()
+        self._control.call(Rebalance(self.name, wait_s, workers, executors))
+        retrying = Running(self.name, RetryingControl(self._control))
         awaits_loading = timeout_s is None
         if timeout_s is None:
-            control = RetryingControl(self._control)
-            while (summary := Running(self.name, control).summary()).is_copying:  # as long as the state is large
+            while (summary := retrying.summary()).is_copying:  # as long as the state is large
                 self._pause(POLL_MAX_S)
             timeout_s = (summary.due_s or 0.0) + REBALANCE_S
         after = self._wait(has_rebalance_ended, timeout_s, "it was not rebalanced", awaits_loading)
+        new = retrying.summary().assignment
+        if old and new and new.checkpoint and new.checkpoint.plan and new.checkpoint != old.checkpoint:  # a savepoint
+            for warning in describe_repeats(new.checkpoint, lambda: earlier):
+                log.warning(warning)
         if any(component.tasks < executors.get(name, 0) for name, component in after.components.items()):
             raise Refused(f"{self.name} {after.scaling or 'keeps its tasks'}")
         if rebalance_outcome_of(after) is RebalanceOutcome.FAILED:

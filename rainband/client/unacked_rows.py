@@ -1,4 +1,4 @@
-"""Warnings about the rows that a deploy repeats if `topology.spout.ack` is "processed".
+"""Warnings about the rows that a deploy or rebalance repeats if `topology.spout.ack` is "processed".
 
 A savepoint keeps the tuples of such a spout's unacked rows, and its source delivers the same rows to the new version.
 Neither copy can be dropped, because other bolts may have counted the first, and only the second can be acked.
