@@ -96,7 +96,7 @@ def guarantee_of(topology: Topology, spout: ComponentPlan) -> str:
     if acks_when_processed(topology.plan, spout.id, code):
         if seeks:
             return "rows count at least once: a restart or deploy repeats those from the oldest unacked row on"
-        if "exactly once" in (declared or WITH_STATE[spout.guarantee]):
+        if declared or spout.guarantee in ("replays", "own fail()"):  # the others lose rows in either mode
             return "rows count at least once, if its source delivers the unacked ones again after a restart or deploy"
     return declared or ("each row counts exactly once" if seeks else WITH_STATE[spout.guarantee])
 

@@ -33,12 +33,17 @@ class Unreachable(Work):
         raise ConnectionError("the service is down")
 
 
-@pytest.mark.parametrize("spout", [Spool, SeekingSpool])
+class Promising(Spool):
+    delivery_guarantee = "no row is repeated"
+
+
+@pytest.mark.parametrize("spout", [Spool, SeekingSpool, Promising])
 def test_submit_does_not_promise_exactly_once(journal, spout):
     lines = []
     fields = report_guarantee(chain(spout(journal), Work(journal), Store(journal)), None, lines.append)
     assert fields["guarantee"] == "at least once"
     assert "exactly once" not in " ".join(lines)
+    assert lines[1].startswith("spout spool: rows count at least once")
 
 
 @pytest.mark.slow
@@ -64,6 +69,19 @@ def test_a_deploy_warns_before_and_after_it_repeats_rows(journal, spout, work, a
     assert ["waiting for a retry in work" in warning for warning in review.warnings] == [True] * repeats
     expected = "warning: spout spool stopped with 12 unacked rows"
     assert [warning.startswith(expected) for warning in output.warnings] == [True] * repeats
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("work", "repeats"), [(Unreachable, True), (Work, False)])
+def test_a_rebalance_warns_once_of_the_rows_that_it_repeats(journal, work, repeats):
+    output = DeployOutput(as_json=True)
+    with LocalCluster(virtual_clock=True) as cluster, output.printing_log():
+        running = cluster.submit(chain(Spool(journal), work(journal), Store(journal)))
+        cluster.advance(3)
+        running.rebalance(parallelism={"work": 3}, wait_s=3)
+        running.rebalance(wait_s=3)  # nothing moves
+        running.kill(wait_s=0)
+    assert ["spool stopped with 12 unacked rows" in warning for warning in output.warnings] == [True] * repeats
 
 
 @pytest.mark.parametrize("is_still", [True, False])
