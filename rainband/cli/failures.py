@@ -13,6 +13,8 @@ from rainband.cli.output import one_line
 from rainband.metrics.causes import by_cause, cause_in
 from rainband.metrics.diagnosis import describe_held_rows
 from rainband.metrics.health import lateness_advice, rows
+from rainband.metrics.retry_advice import after_error, choose_check, for_dead_letters
+from rainband.metrics.row_safety import describe_waiting
 from rainband.records.heartbeats import CLEANUP_CUT_OFF
 from rainband.records.spares import NO_SPARE
 
@@ -115,12 +117,13 @@ class FirstErrors:
 
     def advise(self, statistics: Statistics) -> None:
         """Report, once each, the options that settle why many rows wait or were dead-lettered."""
-        from rainband.metrics.retry_advice import ROWS_WAIT, after_error, for_dead_letters, for_outage
-
         for name, component in statistics.components.items():
             for_waiting = component.advice if component.held_up else ""  # ordinary retries end by themselves
             if component.outage and (component.advice or component.retry_error):
-                for_waiting = f"{ROWS_WAIT} {for_outage(component)}"
+                check = choose_check(component.outage_kind)
+                for_waiting = f"{describe_waiting(component)} {check} {component.advice}".strip()
+            elif for_waiting and component.retry_error and name in self.by_component:
+                for_waiting = f"{choose_check(self.by_component[name].code)} {for_waiting}"
             for error, advice in (
                 (component.retry_error, for_waiting),
                 (component.dead_letter_error, for_dead_letters(component, statistics)),

@@ -115,7 +115,7 @@ def follow_start(
         failures = only_failures(now := running.statistics())
         waiting = "rows are in flight, but none has been acked yet" if now.emitted else "waiting for new rows"
         if failures:
-            output.caution(failures)
+            output.caution(f"{failures} See: rainband errors {running.name}")
         else:
             output.report(f"first tuple acked after {seconds} s" if seconds else waiting)
     return times

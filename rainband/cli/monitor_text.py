@@ -40,11 +40,13 @@ def headline(now: Statistics, width: int) -> str:
 
 def explanations(now: Statistics) -> list[str]:
     """What is wrong, the worst first, then what limits the speed, and the late rows of earlier minutes."""
-    texts = [_with_cure(finding, now) for finding in now.health.findings]
     is_said = any(finding.text == now.diagnosis.text for finding in now.health.findings)
     if now.diagnosis.cause is Cause.FAILING:
         is_said = is_said or any(finding.component == now.diagnosis.component for finding in now.health.findings)
-    texts += ["" if is_said else _with_cure(now.diagnosis, now), now.standstill, *held_rows(now)]
+    is_advised = any(finding.cure.endswith(now.diagnosis.cure) for finding in now.health.findings)
+    limit = now.diagnosis.text if is_advised else _with_cure(now.diagnosis, now)
+    texts = [_with_cure(finding, now) for finding in now.health.findings]
+    texts += ["" if is_said else limit, now.standstill, *held_rows(now)]
     if all(finding.kind != "late_rows" for finding in now.health.findings):
         texts += late_rows(now)
     texts += [*slow_states(now), evictions(now), now.scaling and sentence(f"Last decision: {now.scaling}")]

@@ -49,6 +49,7 @@ UNWRITTEN_S = 3.0  # that rows wait in a sink, beyond two checkpoint intervals: 
 CHEAP_S = 0.0002  # per call: beside a longer one, it does not matter whether the tuple came from another worker
 UNEVEN = 10  # the slowest hundredth of calls, as a multiple of the usual one: then both are shown
 UNORDERED = "If the order does not matter, pass parallelism=2, which lets it scale."
+READ_MORE = "Read more per call, or give it more tasks and workers."
 UNDIVIDED = "Its grouping or topology.max.task.parallelism rules out more tasks. Change that, or make it faster."
 
 
@@ -119,6 +120,15 @@ def _with_crossing(diagnosis: Diagnosis, statistics: Statistics, terms: Terms) -
                 cure = re.sub(r": (rainband .*)", r" (\1).", diagnosis.cure)  # a full stop must not touch the command
                 return structs.replace(diagnosis, cure=f"{cure} {advice}")
     return diagnosis
+
+
+def advise_on_backlog(statistics: Statistics, component: ComponentStatistics) -> str | Hint:
+    """Return the next step for a component that is falling behind."""
+    diagnosis = statistics.diagnosis
+    if diagnosis.cause is Cause.SLOW_SOURCE:
+        return READ_MORE if component.kind == "spout" else "Make it faster."
+    lead = "" if diagnosis.component in ("", component.component) else f"The bottleneck is `{diagnosis.component}`. "
+    return diagnosis.hint or f"{lead}{diagnosis.cure}" or see("monitor", statistics.name)
 
 
 def full_places(statistics: Statistics) -> set[tuple[str, int]]:
@@ -194,8 +204,7 @@ def _slow_source(spout: ComponentStatistics, backlog: str | Hint = "") -> Diagno
         return Diagnosis(Cause.SLOW_SOURCE, describe_held_rows(name), component=name)
     if spout.busy >= FULL:
         text = f"The source is the limit: `{name}` spends {percent(spout.busy)} of its time in next_tuple."
-        cure = backlog or "Read more per call, or give it more tasks and workers."
-        return Diagnosis.of(Cause.SLOW_SOURCE, text, cure, name)
+        return Diagnosis.of(Cause.SLOW_SOURCE, text, backlog or READ_MORE, name)
     idle = f"{percent(1.0 - spout.busy - spout.blocked)} of the time."
     if backlog := backlog or _unread_rows([spout]):
         text = f"The source is the limit: `{name}` has nothing to emit {idle}"

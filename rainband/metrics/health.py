@@ -20,6 +20,7 @@ from rainband.metrics.diagnosis import (
     FAILS_MIN,
     FULL,
     HELD_BACK,
+    advise_on_backlog,
     how_to_add_slots,
     percent,
     sentence,
@@ -44,7 +45,6 @@ ROOM_TO_GROW = 0.5  # of the memory in use
 STOPS_ALL = {"failed", "silent", "crash_loop", "missing_workers", "stuck", "no_checkpoint"}
 FAILURES = {"tuples_fail", "trees_fail", "dead_letters"}
 FROM_ERRORS = {*FAILURES, "stuck", "source_down", "held_up"}
-ERROR_CHARACTERS_MAX = 200
 RETRIES_S = 300.0  # from the error of a row to its dead letter
 # For each kind of failed proof, the kinds of findings that explain it, besides those that stop everything.
 EXPLAINED_BY = {
@@ -100,8 +100,7 @@ def with_health(
     notes = find_mixed_releases(now)
     if not findings:
         return msgspec.structs.replace(now, health=Health(findings=tuple(notes))) if notes else now
-    blamed = blame_deploy(sorted(findings, key=rank), now, lately, has_state)
-    findings = [with_row_safety(finding, now, terms) for finding in blamed]
+    findings = list(explain_errors(sorted(findings, key=rank), now, lately, terms))
     worst, diagnosis = findings[0], now.diagnosis
     as_worst = worst.text, worst.hint or worst.cure, worst.component
     if worst.kind == "silent" and worst.verdict is Verdict.FAILING and diagnosis.cause is not Cause.MISSING_WORKERS:
@@ -127,28 +126,32 @@ def rank(finding: Finding) -> tuple[bool, bool, bool, float]:
     return not is_failing, finding.kind == "trees_fail", finding.kind != "broken_link", -size
 
 
-def blame_deploy(findings: Sequence[Finding], now: Statistics, lately: Lately, has_state: bool) -> Iterator[Finding]:
-    """Add each error that began with the last deploy to the first finding that it explains, and offer the rollback."""
+def explain_errors(findings: Sequence[Finding], now: Statistics, lately: Lately, terms: Terms) -> Iterator[Finding]:
+    """Add each error to the first finding that it explains. If it began with the last deploy, offer the rollback."""
     # An exception says more than the spout's report that it gave up the row.
-    unnamed = sorted(lately.new_errors, key=lambda error: (not error.code, -error.count))
-    named: list[ErrorRecord] = []
+    unnamed = sorted(lately.errors, key=lambda error: (not error.code, -error.count))
+    blamed: list[ErrorRecord] = []
     for finding in findings:
-        errors = [error for error in unnamed if may_cause(error, finding, now, has_state)]
-        if finding.rows:  # it is about the last minute, and an error that has stopped does not explain that
-            errors = [error for error in errors if error.at > lately.wall - RETRIES_S]
-        if lately.deploy and errors and (errors[0].code or not named):
-            named += errors
-            unnamed = [error for error in unnamed if error not in errors]
-            yield with_rollback(finding, errors[0], lately.deploy, now)
+        causes = [error for error in unnamed if may_cause(error, finding, now, terms.has_state)]
+        recent = [error for error in causes if error.at > lately.wall - RETRIES_S]
+        # One with `rows` is about the last minute, and an error that has stopped does not explain that.
+        new_errors = [error for error in (recent if finding.rows else causes) if error.is_new]
+        if lately.deploy and new_errors and (new_errors[0].code or not blamed):
+            blamed += new_errors
+            explained = with_rollback(finding, new_errors[0], lately.deploy, now)
         elif lately.deploy and finding.kind == "dead_letters" and finding.component in lately.silent_failures:
-            yield with_rollback(finding, None, lately.deploy, now)
+            explained = with_rollback(finding, None, lately.deploy, now)
         else:
-            yield with_window_repair(finding, now)
+            explained = with_window_repair(finding, now)
+        raised = [error for error in recent if error.traceback and not lately.of(finding.component).timed_out]
+        newest = max(raised, key=lambda error: error.at, default=None)
+        unnamed = [error for error in unnamed if error not in blamed and error is not newest]
+        yield with_row_safety(explained, now, terms, newest)
 
 
 def describe_new_error(error: ErrorRecord, finding: Finding, now: Statistics) -> str:
     where = f" in `{error.component}`" if error.component in now.components.keys() - {finding.component} else ""
-    message = error.error.partition("\n")[0][:ERROR_CHARACTERS_MAX].replace("`", "'")
+    message = retry_advice.shorten_error(error.error)
     named = "" if message in finding.text else f": {message}"
     return f"This error{where} began with the last deploy{named}"
 
@@ -158,12 +161,9 @@ def with_rollback(finding: Finding, error: ErrorRecord | None, deploy: Deploy, n
     blame = describe_new_error(error, finding, now) if error else "This began with the last deploy"
     may_be_outage = error is not None and error.code == SERVICE
     hint = finding.hint or see("errors", now.name)
-    doubt = ""
-    options = ""
-    if may_be_outage:
-        doubt = retry_advice.CHECK_SERVICE
-        options = hint.advice.removeprefix(retry_advice.CHECK_ERROR).removeprefix(doubt)
-    elif 0 < finding.rows < MANY_ROWS:  # the previous version may never have met such a row
+    doubt = retry_advice.CHECK_SERVICE if may_be_outage else ""
+    options = hint.advice if may_be_outage else ""
+    if not doubt and 0 < finding.rows < MANY_ROWS:  # the previous version may never have met such a row
         doubt = "With so few failures, the cause may also be bad input."
     repair = now.window_repair
     if repair is not None and repair.rollback_to and not repair.is_fixed:
@@ -292,7 +292,7 @@ def obstacle_of(now: Statistics, component: ComponentStatistics, trend: Trend, t
     name, is_spout = component.component, component.kind == "spout"
     see_errors = see("errors", now.name, name)
     if component.outage:
-        advice = see("errors", now.name, name, advice="" if is_spout else retry_advice.for_outage(component))
+        advice = see("errors", now.name, name, advice="" if is_spout else component.advice)
         kind, state = ("source_down", "is down") if is_spout else ("stuck", "is stuck")
         return failing(kind, sentence(f"`{name}` {state}: {component.outage}"), advice, name)
     if component.refused:
@@ -315,14 +315,14 @@ def obstacle_of(now: Statistics, component: ComponentStatistics, trend: Trend, t
         return None
     if component.lag is not None and component.lag > MANY_ROWS:
         text = f"`{name}` is falling behind: its lag has grown to {rows(component.lag)}."
-        return degraded("growing_lag", text, "", name)
+        return degraded("growing_lag", text, advise_on_backlog(now, component), name)
     if terms.of(name).is_sink:  # its queue also grows from one checkpoint to the next
         is_behind = component.call_s > 0 and component.row_age_s > STUCK_S + 2 * terms.checkpoint_interval_s
     else:
         is_behind = component.queued > 0 and (component.blocked >= HELD_BACK or proofs.works_off_queue(now, component))
     if is_behind:
         text = f"`{name}` is falling behind: its queue has grown to {rows(component.queued)}."
-        return degraded("growing_queue", text, "", name)
+        return degraded("growing_queue", text, advise_on_backlog(now, component), name)
     return None
 
 

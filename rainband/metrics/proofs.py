@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from functools import partial
 
 from rainband.legacy_texts import is_held_by_partition
-from rainband.metrics.diagnosis import HELD_BACK, full_places, listed
+from rainband.metrics.diagnosis import HELD_BACK, advise_on_backlog, full_places, listed
 from rainband.metrics.standstill import (
     BEHIND_TRANSACTION,
     STILL_S,
@@ -121,8 +121,8 @@ def of_backlog(now: Statistics, lately: Lately) -> Iterator[Finding]:
     for name, spout in now.components.items():
         if spout.kind == "spout" and spout.lag is None and lately.of(name).is_held_back:
             text = f"`{name}` has been held back for a minute, so rows may pile up in its source."
-            cure = f"{now.diagnosis.cure} If it is just catching up on a backlog, report that in the gauge `lag`."
-            yield degraded("held_back", text, cure.strip(), name)
+            text += " Without a `lag` gauge, catching up on a backlog looks the same."
+            yield degraded("held_back", text, advise_on_backlog(now, spout), name)
 
 
 def of_event_time(now: Statistics, lately: Lately, terms: Terms) -> Iterator[Finding]:

@@ -8,20 +8,19 @@ from rainband.error_kinds import FUNCTION_NETWORK_ERRORS, SERVICE
 from rainband.records.statistics import ComponentStatistics, Statistics
 
 MANY_LETTERS = 10
+ERROR_CHARACTERS_MAX = 200
 OUTAGE_ADVICE = "Rows are retried, and none is dead-lettered for an hour. Check the services that it needs"
-ROWS_WAIT = "Rows are safe: they wait, and are dead-lettered only if the outage lasts an hour."
+ROWS_WAIT = "Rows are safe: they wait, and are dead-lettered only if this lasts an hour."
 CHECK_SERVICE = "Check the service that it calls."
-CHECK_ERROR = "Check the error for an outage, a bug or bad data."
 RAISE_RETRY_LATER = (
     "A Python function has raised network errors, for which SQL dead-letters the row. To make rows wait instead, "
     "catch them in the function and raise RetryLater."
 )
 
 
-def for_outage(component: ComponentStatistics) -> str:
-    """Return the next step for a bolt in an outage, followed by the options that its tasks suggest."""
-    step = CHECK_SERVICE if component.outage_kind == SERVICE else CHECK_ERROR
-    return f"{step} {component.advice}".strip()
+def choose_check(code: str) -> str:
+    """Return the next step after an error with this `code`, or in an outage of this kind."""
+    return CHECK_SERVICE if code == SERVICE else "Check the error for an outage, a bug or bad data."
 
 
 def for_waiting_rows(errors: Sequence[str]) -> str:
@@ -51,9 +50,14 @@ def keep_statuses(entries: Sequence[str]) -> tuple[str, ...]:
     return tuple([entry for entry in entries if entry.isdecimal() or entry.startswith('"')])
 
 
+def shorten_error(error: str) -> str:
+    """Return the start of its first line, without backticks, between which the web UI shows code."""
+    return error.partition("\n")[0][:ERROR_CHARACTERS_MAX].replace("`", "'")
+
+
 def after_error(error: str, advice: str) -> str:
     """The advice, led by the text of the error that it is about, if that is known."""
-    text = error.replace("`", "'").rstrip(". ")  # the web UI shows what is between backticks as code
+    text = shorten_error(error).rstrip(". ")
     return f"{text}. {advice}".strip() if text else advice
 
 

@@ -7,10 +7,12 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from rainband.error_kinds import SERVICE
 from rainband.metrics.proofs import rows
-from rainband.metrics.retry_advice import ROWS_WAIT, after_error
+from rainband.metrics.retry_advice import ROWS_WAIT, after_error, choose_check
 from rainband.metrics.terms import Terms
 from rainband.records.health import Finding, Verdict, text_of
+from rainband.records.heartbeats import ErrorRecord
 from rainband.records.statistics import ComponentStatistics, Statistics
 
 DELAYS = {"growing_queue", "held_up", "memory_budget", "old_rows", "rate_limited"}
@@ -19,25 +21,32 @@ RETRIES = {"tuples_fail", "trees_fail"}
 INTERRUPTIONS = {"broken_link", "crash_loop", "failed", "missing_workers", "no_checkpoint", "silent", "stuck"}
 
 
-def with_row_safety(finding: Finding, now: Statistics, terms: Terms) -> Finding:
-    """Begin the cure with the error behind the finding, and with what becomes of its rows."""
+def with_row_safety(finding: Finding, now: Statistics, terms: Terms, error: ErrorRecord | None = None) -> Finding:
+    """Begin the cure with the error behind the finding, what becomes of its rows, and what to check."""
     component = now.components.get(finding.component)
-    next_step = finding.cure if finding.hint is None else finding.hint.advice
-    advice = f"{describe_safety(finding, now, terms)} {next_step}".strip()
-    if component is not None and not finding.rollback_to:  # a finding that blames a deploy quotes its error
-        advice = after_error(find_error(finding, component), advice)
-    if finding.hint is None:
-        return replace(finding, cure=advice)
-    hint = replace(finding.hint, advice=advice)
-    return replace(finding, cure=text_of(hint), hint=hint)
+    quoted, check = "", ""
+    if component is not None and not finding.rollback_to:  # a finding that blames a deploy has both already
+        quoted = quote_error(finding, component, error)
+        if finding.kind == "stuck" and component.outage:
+            check = choose_check(component.outage_kind)
+        elif quoted and error is not None and finding.kind != "dead_letters":
+            check = choose_check(error.code)
+    options = finding.cure if finding.hint is None else finding.hint.advice
+    advice = after_error(quoted, " ".join(filter(None, [describe_safety(finding, now, terms), check, options])))
+    hint = None if finding.hint is None else replace(finding.hint, advice=advice)
+    return replace(finding, cure=text_of(hint or advice), hint=hint)
 
 
-def find_error(finding: Finding, component: ComponentStatistics) -> str:
+def quote_error(finding: Finding, component: ComponentStatistics, error: ErrorRecord | None) -> str:
+    """Return the error of a waiting or dead-lettered row, which only a stateful topology reports, or else `error`."""
+    newest = ""
+    if error is not None and not component.outage:  # the text of an outage has its error
+        newest = error.error if error.component == finding.component else f"'{error.component}' raises {error.error}"
     if finding.kind == "dead_letters" and finding.rows:
-        return component.dead_letter_error
-    if finding.kind in RETRIES or finding.kind == "held_up":
+        return newest if component.kind == "spout" else component.dead_letter_error
+    if finding.kind == "held_up":  # a slow call may be the reason
         return component.retry_error
-    return ""
+    return (component.retry_error or newest) if finding.kind in {*RETRIES, "source_down"} else ""
 
 
 def describe_safety(finding: Finding, now: Statistics, terms: Terms) -> str:
@@ -62,12 +71,16 @@ def describe_safety(finding: Finding, now: Statistics, terms: Terms) -> str:
         return ""
     if not terms.has_state:
         return "Unacked rows are safe only if their source can deliver them again."
-    if kind == "stuck" and component is not None and component.outage:
-        if terms.of(finding.component).is_sink:
-            return "Rows are safe: they wait until a write succeeds."
-        if component.retrying:  # a bolt that reports an outage itself may drop its rows
-            return ROWS_WAIT
-    return "Rows that a checkpoint has saved are safe."
+    waiting = describe_waiting(component) if kind == "stuck" and component is not None and component.outage else ""
+    return waiting or "Rows that a checkpoint has saved are safe."
+
+
+def describe_waiting(component: ComponentStatistics) -> str:
+    """Return how long rows wait in an outage, or '' if none do: a bolt that reports one itself may drop its rows."""
+    if component.delivery:  # only a sink has one
+        rejected = "" if component.outage_kind == SERVICE else " Only rejected rows can be dead-lettered."
+        return f"Rows are safe: they wait until a write succeeds.{rejected}"
+    return ROWS_WAIT if component.retrying else ""
 
 
 def describe_stored(component: ComponentStatistics, evicted: int) -> str:

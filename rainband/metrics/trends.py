@@ -73,7 +73,7 @@ class Lately:
     """The recent past of a topology. `crashes` are recent restarts of workers, and `lost` the rows lost with them.
 
     `given_up_before` has the recent dead letters of the version that a deploy has just replaced, by component.
-    `new_errors` are those that began with that `deploy`. Their times compare with `wall`.
+    `errors` say whether they began with that `deploy`. Their times compare with `wall`.
     """
 
     trends: Mapping[str, Trend] = field(default_factory=dict)
@@ -81,7 +81,7 @@ class Lately:
     lost: int = 0
     given_up_before: Mapping[str, int] = field(default_factory=dict)
     deploy: Deploy | None = None
-    new_errors: Sequence[ErrorRecord] = ()
+    errors: Sequence[ErrorRecord] = ()
     wall: float = 0.0
     silent_failures: Collection[str] = ()  # components whose dead letters began with the deploy, without an error
 

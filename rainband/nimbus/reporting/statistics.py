@@ -165,17 +165,16 @@ class TopologyStatistics:
         return summed([assignment.tallies, *[tallies_of(beat.tasks) for beat in beats]])
 
     def lately(self, now: float, wall: float = 0.0, entry: TopologyEntry | None = None) -> Lately:
-        """The recent past. With the topology's `entry`, it includes the errors that began with the last deploy."""
+        """The recent past. With the topology's `entry`, it includes the errors and the last deploy."""
         trends = trends_of(heard.recent.trends for heard in self.reports.newest.values() if heard.present)
         before = self._given_up_before if now < self._forget_at else {}
         crashes = self.reports.crash_loop
         lately = Lately(trends, crashes.in_a_row(now, self.reports.newest), crashes.lost(now), before, wall=wall)
         if entry is None or (deploy := entry.row.deploy) is None:
-            return lately
+            return lately if entry is None else replace(lately, errors=self.errors(entry.row))
         errors = self.errors(entry.row)
-        new_errors = [error for error in errors if error.is_new]
         silent = find_silent_failures(entry, errors, self.tallies(entry), uptime_s=wall - deploy.at)
-        return replace(lately, deploy=deploy, new_errors=new_errors, silent_failures=silent)
+        return replace(lately, deploy=deploy, errors=errors, silent_failures=silent)
 
     def _totals(self) -> dict[int, TaskCount]:
         totals = dict(self.reports.retired_totals.tasks)

@@ -19,10 +19,11 @@ export function sentences(now) {
   const link = (name) => linkOf(now.name, name in now.components ? name : "");
   const isSaid = (text) => findings.some((finding) => finding.text === text);
   const adds = !isSaid(diagnosis.text) && !(diagnosis.cause === "failing" && verdictOf(now, diagnosis.component));
+  const isAdvised = findings.some((finding) => finding.cure.endsWith(diagnosis.cure));
   return h("section", { class: findings.length ? "sentence troubled" : "sentence", "aria-live": "polite" },
     findings.map((finding) => h("div", { key: `${finding.kind} ${finding.component}`, class: `finding ${finding.verdict}` },
       h("p", null, words(finding.text, null, link, labels)), cureOf(now, finding))),
-    adds && h("div", { key: "limit" }, h("p", null, words(diagnosis.text, diagnosis, link, labels)), cureOf(now, diagnosis)),
+    adds && h("div", { key: "limit" }, h("p", null, words(diagnosis.text, diagnosis, link, labels)), !isAdvised && cureOf(now, diagnosis)),
     standstill && !isSaid(standstill) && h("p", { class: "cure still" }, words(standstill, null, link, labels)),
     scaling && h("p", { class: "cure" }, words(sentence(`Last scaling decision: ${scaling}`), null, link, labels)));
 }

@@ -5,7 +5,6 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from rainband.error_kinds import SERVICE
-from rainband.metrics.retry_advice import CHECK_ERROR, CHECK_SERVICE
 from rainband.records.heartbeats import TaskCount
 from rainband.worker.failures.outage import OUTAGE_ROWS
 from rainband.worker.tasks.local_task import LocalBolt
@@ -27,15 +26,13 @@ def with_reconnect_advice(count: TaskCount, bolt: LocalBolt) -> TaskCount:
         return replace(count, advice=f"{count.advice} {LIST_ERRORS}".strip())
     if recovery is not None or count.refused or bolt.context.metrics.outage or not runs_user_code(bolt):
         return count
-    if count.outage:  # a closed connection may raise anything, even a ValueError
-        return replace(count, advice=f"{count.advice} {RECONNECT}".strip())
     retries = bolt.runner.status().retries
     # With only a few keys, too few rows fail to count as an outage.
-    if retries is not None and retries.queue.outage_kind == SERVICE:
-        return replace(count, advice=" ".join(filter(None, [CHECK_SERVICE, count.advice, RECONNECT])))
+    waits_for_service = retries is not None and retries.queue.outage_kind == SERVICE
     # Without state, only the spouts know of an outage. Health shows the advice while many rows fail.
-    if not bolt.context.plan.has_state and count.errors >= OUTAGE_ROWS:
-        return replace(count, advice=" ".join(filter(None, [CHECK_ERROR, count.advice, RECONNECT])))
+    fails_often = not bolt.context.plan.has_state and count.errors >= OUTAGE_ROWS
+    if count.outage or waits_for_service or fails_often:  # a closed connection may raise anything, even a ValueError
+        return replace(count, advice=f"{count.advice} {RECONNECT}".strip())
     return count
 
 

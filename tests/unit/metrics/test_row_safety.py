@@ -3,10 +3,14 @@
 import pytest
 
 from rainband import Bolt, LocalCluster, Sink, TopologyBuilder
+from rainband.cli.failures import FirstErrors
+from rainband.cli.monitor_text import explanations
+from rainband.metrics.health import with_health
 from rainband.metrics.row_safety import with_row_safety
 from rainband.metrics.terms import Terms
+from rainband.metrics.trends import Lately, Trend
 from rainband.records.health import Finding, Verdict, see
-from rainband.records.statistics import ComponentStatistics, Statistics
+from rainband.records.statistics import Cause, ComponentStatistics, Diagnosis, Statistics
 from rainband.sources import IterableSpout
 
 
@@ -42,7 +46,8 @@ def submit(cluster, bolt, sink):
     builder = TopologyBuilder("job")
     builder.set_spout("rows", IterableSpout(range(1, 31), outputs=["n"]))
     builder.set_bolt("work", bolt).shuffle_grouping("rows")
-    builder.set_bolt("write", sink).shuffle_grouping("work")
+    if sink is not None:
+        builder.set_bolt("write", sink).shuffle_grouping("work")
     return cluster.submit(builder.create_topology())
 
 
@@ -54,7 +59,7 @@ def wait_for_cure(running, kind):
 @pytest.mark.parametrize(
     ("bolt", "sink", "safety"),
     [
-        (Call(), Discard(), "Rows are safe: they wait, and are dead-lettered only if the outage lasts an hour."),
+        (Call(), Discard(), "Rows are safe: they wait, and are dead-lettered only if this lasts an hour."),
         (Parse(), Refused(), "Rows are safe: they wait until a write succeeds."),
     ],
 )
@@ -62,9 +67,42 @@ def test_in_an_outage_reconnecting_is_the_last_option(bolt, sink, safety):
     with LocalCluster(virtual_clock=True) as cluster:
         running = submit(cluster, bolt, sink)
         cure = wait_for_cure(running, "stuck")
+        printed = []
+        FirstErrors(printed.append).update(running, running.statistics())
         running.kill(wait_s=0)
+    assert any(f"{safety} Check the service that it calls." in line for line in printed)
     assert cure.startswith(f"{safety} Check the service that it calls.")
     assert "in after_failure_on. See: rainband errors job" in cure
+
+
+def test_an_outage_without_state_quotes_its_error_once():
+    with LocalCluster(virtual_clock=True) as cluster:
+        running = submit(cluster, Call(), None)
+        for seconds in (3, 40):  # by then, the rows wait in the spout most of the time
+            cluster.advance(seconds)
+            first, *others = [finding.cure for finding in running.statistics().health.findings]
+            assert "ConnectionError: refused. Failed rows are not lost" in first
+            assert "dead-lettered. Check the service that it calls." in first
+            assert "refused" not in " ".join(others)
+        running.kill(wait_s=0)
+
+
+@pytest.mark.parametrize(
+    ("name", "cure"),
+    [
+        ("work", "This only delays results. Make it async."),
+        ("rows", "Unread rows are safe for as long as the source keeps them. The bottleneck is `work`. Make it async."),
+    ],
+)
+def test_a_growing_backlog_has_the_next_step_for_the_bottleneck(name, cure):
+    components = {
+        "rows": ComponentStatistics("rows", kind="spout", lag=500),
+        "work": ComponentStatistics("work", kind="bolt", queued=500, blocked=1.0),
+    }
+    diagnosis = Diagnosis(Cause.SLOW_BOLT, "It is slow.", "Make it async.", "work")
+    now = Statistics("job", components=components, diagnosis=diagnosis)
+    now = with_health(now, Lately({name: Trend(backlog_grows=True)}))
+    assert explanations(now) == [f"{now.health.findings[0].text} {cure}", "It is slow."]
 
 
 def test_replayed_dead_letters_no_longer_count_as_stored(monkeypatch):
