@@ -20,12 +20,20 @@ class Stage:
 @dataclass(frozen=True)
 class Outcome:
     name: str
-    passed: bool
+    exit_code: int
     wall_s: float
     cpu_s: float
+    output: str
+
+    @property
+    def passed(self) -> bool:
+        return self.exit_code == 0
 
     def __str__(self) -> str:
-        return f"{self.name:<24} {'ok' if self.passed else 'FAILED':<6} {self.wall_s:6.0f} s, {self.cpu_s:.0f} s of CPU"
+        times = f"{self.wall_s:6.0f} s, {self.cpu_s:.0f} s of CPU"
+        if self.passed:
+            return f"{self.name:<24} ok     {times}"
+        return f"{self.name:<24} FAILED {times}, exit code {self.exit_code}"
 
 
 # The stages of a lane run one after another, and the lanes of a step run side by side.
@@ -35,19 +43,29 @@ Step = list[Lane]
 
 
 def run_stage(stage: Stage, is_live: bool) -> Outcome:
-    """The output of a stage that is not live appears when it has ended, so that it does not mix with another's."""
+    """Run one stage. Unless it is live, its output is held back, so that it does not mix with another's."""
     started = time.monotonic()
     with tempfile.TemporaryFile("w+", errors="replace") as log:
         output = None if is_live else log
         process = subprocess.Popen(["sh", "-ec", stage.command], stdout=output, stderr=output)
         _, status, usage = os.wait4(process.pid, 0)
         process.returncode = os.waitstatus_to_exitcode(status)
-        outcome = Outcome(stage.name, status == 0, time.monotonic() - started, usage.ru_utime + usage.ru_stime)
         log.seek(0)
-        held_back = log.read()
-    if held_back:
-        print(f"\n== {stage.name}\n{held_back}", end="", flush=True)
+        outcome = Outcome(
+            name=stage.name,
+            exit_code=process.returncode,
+            wall_s=time.monotonic() - started,
+            cpu_s=usage.ru_utime + usage.ru_stime,
+            output=log.read(),
+        )
+    if outcome.passed:
+        print_output(outcome)
     return outcome
+
+
+def print_output(outcome: Outcome) -> None:
+    if outcome.output:
+        print(f"\n== {outcome.name}\n{outcome.output}", end="", flush=True)
 
 
 def run_step(step: Step) -> list[Outcome]:
@@ -70,5 +88,9 @@ def run(steps: list[Step]) -> bool:
         passed = all(outcome.passed for outcome in outcomes)
         if not passed:
             break
+    # Failures come last, because a long log is often cut down to its end.
+    for outcome in outcomes:
+        if not outcome.passed:
+            print_output(outcome)
     print("", *outcomes, f"{'total':<31} {time.monotonic() - started:6.0f} s", sep="\n", flush=True)
     return passed
