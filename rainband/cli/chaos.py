@@ -39,7 +39,7 @@ def chaos_command() -> None:
 @options.cluster_options
 @options.timeout_option(RECOVERY_S, "How long to wait for each replacement.")
 @options.json_option
-@options.verbose_option
+@options.traceback_option
 def kill_worker_command(
     name: str,
     component: str | None,
@@ -49,7 +49,6 @@ def kill_worker_command(
     client: Client,
     timeout_s: float,
     as_json: bool,
-    verbose: bool,
 ) -> None:
     """Kill (with kill -9) a worker of topology NAME that runs on this machine, and report how it recovers."""
     pause_s = parse_duration(every or PAUSE)

@@ -13,10 +13,8 @@ from rainband.errors import UsageError, did_you_mean
 @click.argument("key", required=False)
 @options.settings_options
 @options.json_option
-@options.verbose_option
-def config_command(
-    key: str | None, config_file: str | None, settings: tuple[str, ...], as_json: bool, verbose: bool
-) -> None:
+@options.traceback_option
+def config_command(key: str | None, config_file: str | None, settings: tuple[str, ...], as_json: bool) -> None:
     """Show every setting, or only KEY, with its current value, default, limits and description.
 
     In order of precedence, a setting comes from -c KEY=VALUE, its RAINBAND_ variable, --config FILE, or the program.

@@ -36,7 +36,7 @@ UNGROUPED_MAX = 10  # so few can be read one by one
 @click.option("--yes", "-y", is_flag=True, help="Do not ask before replaying into a keyed sink or a window.")
 @options.cluster_options
 @options.json_option
-@options.verbose_option
+@options.traceback_option
 def dead_letters_command(
     name: str,
     late: bool,
@@ -48,7 +48,6 @@ def dead_letters_command(
     yes: bool,
     client: Client,
     as_json: bool,
-    verbose: bool,
 ) -> int:
     """List the dead letters of topology NAME that no bolt subscribes to, oldest first.
 

@@ -93,8 +93,8 @@ def user_components(worker: WorkerHeartbeat) -> list[str]:
 @click.option("--files", "limit", type=click.IntRange(1), metavar="N", help="Read only the first N files.")
 @click.option("--keep", is_flag=True, help="Keep the directory with the cluster's state, logs and counts.")
 @options.json_option
-@options.verbose_option
-def demo_command(kill_worker: str | None, limit: int | None, keep: bool, as_json: bool, verbose: bool) -> int:
+@options.traceback_option
+def demo_command(kill_worker: str | None, limit: int | None, keep: bool, as_json: bool) -> int:
     """Count every word in Python's standard library on a new cluster, then check the counts.
 
     Starts Nimbus, 2 supervisors and 3 workers on free ports of this machine, with a temporary directory, and stops them

@@ -36,10 +36,8 @@ class Finding(NamedTuple):
 @options.nimbus_option
 @options.settings_options
 @options.json_option
-@options.verbose_option
-def doctor_command(
-    seeds: tuple[str, ...], config_file: str | None, settings: tuple[str, ...], as_json: bool, verbose: bool
-) -> int:
+@options.traceback_option
+def doctor_command(seeds: tuple[str, ...], config_file: str | None, settings: tuple[str, ...], as_json: bool) -> int:
     """Check this machine: Python, packages, the build, ports, disk, and whether Nimbus responds."""
     config = daemon_config(config_file, settings, nimbus_seeds=list(seeds) or None)
     findings = [finding for check in CHECKS for finding in check(config)]

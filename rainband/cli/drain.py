@@ -22,10 +22,8 @@ if TYPE_CHECKING:
 @options.cluster_options
 @options.timeout_option(TIMEOUT_S, "How long to wait; the drain continues regardless.")
 @options.json_option
-@options.verbose_option
-def drain_command(
-    supervisor: str, undo: bool, stopping: bool, client: Client, timeout_s: float, as_json: bool, verbose: bool
-) -> None:
+@options.traceback_option
+def drain_command(supervisor: str, undo: bool, stopping: bool, client: Client, timeout_s: float, as_json: bool) -> None:
     """Move all tasks and their state off SUPERVISOR, which is an id or a host from `rainband list -v`.
 
     Once this succeeds, the host and its disk are no longer needed. It receives no tasks until you run --undo.

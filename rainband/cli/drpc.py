@@ -50,9 +50,9 @@ def drpc_command(
 @click.option("--token-file", type=click.File(), help="File with a token, for a server on another machine.")
 @options.timeout_option(30.0, "How long to wait for the result.")
 @options.json_option
-@options.verbose_option
+@options.traceback_option
 def drpc_client_command(
-    function: str, args: str, server: str, token_file: TextIO | None, timeout_s: float, as_json: bool, verbose: bool
+    function: str, args: str, server: str, token_file: TextIO | None, timeout_s: float, as_json: bool
 ) -> None:
     """Call FUNCTION with the text ARGS, and print its result."""
     with DRPCClient(server, token=token_file.read() if token_file else None) as client:

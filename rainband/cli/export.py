@@ -24,7 +24,7 @@ FLUX_ARTIFACTS = "org.apache.storm:flux-core:2.8.3"
 @options.workers_option
 @options.settings_options
 @options.json_option
-@options.verbose_option
+@options.traceback_option
 @storm_options
 def export_command(
     engine: str,
@@ -36,7 +36,6 @@ def export_command(
     config_file: str | None,
     settings: tuple[str, ...],
     as_json: bool,
-    verbose: bool,
     storm: StormTarget | None,
 ) -> None:
     """Write a stateless topology as topology.yaml (Flux) and topology.jar (its code), which Storm 2 can run."""

@@ -21,8 +21,8 @@ EXIT_CODES = {"healthy": 0, "degraded": 1, "failing": 2}  # as monitoring plugin
 @click.argument("name")
 @options.cluster_options
 @options.json_option
-@options.verbose_option
-def health_command(name: str, client: Client, as_json: bool, verbose: bool) -> int:
+@options.traceback_option
+def health_command(name: str, client: Client, as_json: bool) -> int:
     """Report whether topology NAME is healthy and, if not, why.
 
     The exit code is 0 for healthy, 1 for degraded and 2 for failing. It is 3 if there is no such topology, and 4 if

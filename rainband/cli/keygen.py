@@ -18,8 +18,8 @@ from rainband.errors import UsageError
     help="Also write zookeeper.auth, with the ZooKeeper credentials derived from the directory's old key.",
 )  # fmt: skip
 @options.json_option
-@options.verbose_option
-def keygen_command(directory: Path, replaces: Path | None, as_json: bool, verbose: bool) -> None:
+@options.traceback_option
+def keygen_command(directory: Path, replaces: Path | None, as_json: bool) -> None:
     """Write a new cluster key into DIRECTORY, which is created if necessary. Only you can read the key.
 
     Copy the directory to every machine in the cluster and to everyone who submits topologies, and set keys.dir to it.

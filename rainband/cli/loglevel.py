@@ -23,10 +23,8 @@ if TYPE_CHECKING:
 @click.option("--logger", default="", help="Only this logger and those below it, such as myapp.parse (default: all).")
 @options.cluster_options
 @options.json_option
-@options.verbose_option
-def loglevel_command(
-    name: str, level: LogLevel, duration: str, logger: str, client: Client, as_json: bool, verbose: bool
-) -> None:
+@options.traceback_option
+def loglevel_command(name: str, level: LogLevel, duration: str, logger: str, client: Client, as_json: bool) -> None:
     """Change the log level of the workers of topology NAME for a limited time.
 
     This applies to messages that your code logs with Python's logging module. `--for 0` restores the old level

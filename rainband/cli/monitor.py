@@ -169,8 +169,8 @@ def _local_time(at: float) -> str:
 @click.argument("name")
 @options.cluster_options
 @options.json_option
-@options.verbose_option
-def stacks_command(name: str, client: Client, as_json: bool, verbose: bool) -> None:
+@options.traceback_option
+def stacks_command(name: str, client: Client, as_json: bool) -> None:
     """Show the Python stacks of every worker of topology NAME, to see what each is doing right now."""
     stacks = client.topology(name).stacks()
     warnings = [] if stacks else [f"no worker of {name} is running; see: rainband errors {name}"]

@@ -54,12 +54,13 @@ def json_option(command: F) -> F:
     return click.option("--json", "as_json", is_flag=True, help="Print one JSON document per line.")(command)
 
 
-def verbose(text: str) -> Callable[[F], F]:
-    """The option -v, with a help text of its own."""
-    return click.option("-v", "--verbose", is_flag=True, help=text)
+def verbose(text: str = "Print more detail, including tracebacks for errors.", passed: bool = True) -> Callable[[F], F]:
+    """The option -v, with a help text of its own. The command gets its value if `passed`."""
+    return click.option("-v", "--verbose", is_flag=True, expose_value=passed, help=text)
 
 
-verbose_option = verbose("Print more detail, including tracebacks for errors.")
+verbose_option = verbose()
+traceback_option = verbose(passed=False)  # for commands in which only `main.run` reads it
 
 
 def timeout_option(default: float | None, text: str) -> Callable[[F], F]:

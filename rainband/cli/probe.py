@@ -20,8 +20,8 @@ if TYPE_CHECKING:
 @options.cluster_options
 @options.timeout_option(None, "How long to wait for the markers (default: topology.probe.timeout.secs, which is 15).")
 @options.json_option
-@options.verbose_option
-def probe_command(name: str, client: Client, timeout_s: float | None, as_json: bool, verbose: bool) -> int:
+@options.traceback_option
+def probe_command(name: str, client: Client, timeout_s: float | None, as_json: bool) -> int:
     """Send a marker from every spout of topology NAME through its queues, and print the latency of each path.
 
     Your code does not see the markers. If one is stuck, the command reports where and why, and exits with code 1.

@@ -24,10 +24,8 @@ SHARE_MIN = 0.03  # lines that take less of a component's time are left out
 @click.option("--for", "duration", metavar="TIME", default="5s", show_default=True, help="How long to sample.")
 @options.cluster_options
 @options.json_option
-@options.verbose_option
-def profile_command(
-    name: str, component: str | None, duration: str, client: Client, as_json: bool, verbose: bool
-) -> None:
+@options.traceback_option
+def profile_command(name: str, component: str | None, duration: str, client: Client, as_json: bool) -> None:
     """Show which lines of your code take the most time in topology NAME, or only in COMPONENT.
 
     While this runs, the workers sample their own stacks, which slows them down slightly.

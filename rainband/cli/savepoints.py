@@ -22,10 +22,8 @@ if TYPE_CHECKING:
 @options.wait_option
 @options.cluster_options
 @options.json_option
-@options.verbose_option
-def savepoint_command(
-    name: str, file: Path, wait_s: float | None, client: Client, as_json: bool, verbose: bool
-) -> None:
+@options.traceback_option
+def savepoint_command(name: str, file: Path, wait_s: float | None, client: Client, as_json: bool) -> None:
     """Write a snapshot of topology NAME to FILE: state, timers, open windows and positions. It keeps running.
 
     Its spouts pause until no tuple is in flight and everything is copied. To resume from FILE, on this cluster or
@@ -45,8 +43,8 @@ def savepoint_command(
 @click.argument("name")
 @options.cluster_options
 @options.json_option
-@options.verbose_option
-def checkpoints_command(name: str, client: Client, as_json: bool, verbose: bool) -> None:
+@options.traceback_option
+def checkpoints_command(name: str, client: Client, as_json: bool) -> None:
     """Show the latest checkpoints of topology NAME: time, duration, size, and how many tuples were in flight.
 
     If a checkpoint failed, the last column shows the reason. Its changes are included in the next one.

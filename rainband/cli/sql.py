@@ -45,7 +45,7 @@ NOTE_IS_LAST = threading.Event()  # a note was printed last, so a live table mus
 @options.settings_options
 @options.timeout_option(None, "Stop after this time (default: at the end of the input).")
 @options.json_option
-@options.verbose_option
+@options.traceback_option
 def sql_command(
     text: str,
     explain: bool,
@@ -55,7 +55,6 @@ def sql_command(
     settings: tuple[str, ...],
     timeout_s: float | None,
     as_json: bool,
-    verbose: bool,
 ) -> int:
     """Run SQL statements locally, and print the rows of the SELECT as a table, or one per line with --json.
 

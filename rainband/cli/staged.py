@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 @click.option("--discard", is_flag=True, help="Delete the rows, so that they never reach the table.")
 @options.yes_option
 @options.json_option
-@options.verbose_option
+@options.traceback_option
 def staged_command(
     table: str,
     url: str,
@@ -42,7 +42,6 @@ def staged_command(
     discard: bool,
     yes: bool,
     as_json: bool,
-    verbose: bool,
 ) -> None:
     """List the rows that are staged for TABLE but not committed. This needs no cluster.
 

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 @options.timeout_option(30.0, "How long to wait for workers that are starting or moving.")
 @options.cluster_options
 @options.json_option
-@options.verbose_option
+@options.traceback_option
 def state_command(
     name: str,
     component: str,
@@ -36,7 +36,6 @@ def state_command(
     timeout_s: float,
     client: Client,
     as_json: bool,
-    verbose: bool,
 ) -> None:
     """Show the state of the bolt COMPONENT in topology NAME for KEY. Attributes with default values are omitted.
 

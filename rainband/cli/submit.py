@@ -38,7 +38,7 @@ from rainband.cli.requirements import requirements_options
 @options.nimbus_option
 @options.timeout_option(None, TIMEOUT_HELP)
 @options.json_option
-@options.verbose_option
+@options.traceback_option
 @storm_options
 def submit_command(**given: Any) -> int:
     """Run the topology NAME (default: topology) from FILE on the cluster.

@@ -82,7 +82,6 @@ class SubmitOptions:
     seeds: tuple[str, ...]
     timeout_s: float | None
     as_json: bool
-    verbose: bool
     storm: StormTarget | None
 
     def __post_init__(self) -> None:

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 @options.cluster_options
 @options.timeout_option(None, "Stop after this time (default: at Ctrl-C).")
 @options.json_option
-@options.verbose_option
+@options.traceback_option
 def tap_command(
     name: str,
     component: str,
@@ -36,7 +36,6 @@ def tap_command(
     client: Client,
     timeout_s: float | None,
     as_json: bool,
-    verbose: bool,
 ) -> None:
     """Show the tuples that COMPONENT of topology NAME receives, live.
 

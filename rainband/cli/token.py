@@ -22,7 +22,7 @@ from rainband.errors import UsageError
               help="The token is for a login proxy, which names the user in this header.")  # fmt: skip
 @options.settings_options
 @options.json_option
-@options.verbose_option
+@options.traceback_option
 def token_command(
     action: str,
     role: str,
@@ -32,7 +32,6 @@ def token_command(
     config_file: str | None,
     settings: tuple[str, ...],
     as_json: bool,
-    verbose: bool,
 ) -> None:
     """Create, list or revoke tokens for the web UI and the REST API. Other machines need one to use them.
 

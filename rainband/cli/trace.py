@@ -20,8 +20,8 @@ if TYPE_CHECKING:
 @click.option("--count", type=click.IntRange(1, 1000), default=10, show_default=True, help="Number of rows to show.")
 @options.cluster_options
 @options.json_option
-@options.verbose_option
-def trace_command(name: str, count: int, client: Client, as_json: bool, verbose: bool) -> None:
+@options.traceback_option
+def trace_command(name: str, count: int, client: Client, as_json: bool) -> None:
     """Show the rows of topology NAME that have been pending the longest, where each is waiting, and why."""
     found = client.topology(name).trace(count)
     if as_json:

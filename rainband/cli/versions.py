@@ -21,8 +21,8 @@ if TYPE_CHECKING:
 @click.argument("name")
 @options.cluster_options
 @options.json_option
-@options.verbose_option
-def versions_command(name: str, client: Client, as_json: bool, verbose: bool) -> None:
+@options.traceback_option
+def versions_command(name: str, client: Client, as_json: bool) -> None:
     """Show the running version of topology NAME, and the earlier ones that rollback can return to."""
     from rainband.client.review import moment
 
@@ -56,7 +56,7 @@ def versions_command(name: str, client: Client, as_json: bool, verbose: bool) ->
 @options.cluster_options
 @options.timeout_option(None, TIMEOUT_HELP)
 @options.json_option
-@options.verbose_option
+@options.traceback_option
 def rollback_command(
     name: str,
     to: int | None,
@@ -70,7 +70,6 @@ def rollback_command(
     client: Client,
     timeout_s: float | None,
     as_json: bool,
-    verbose: bool,
 ) -> int:
     """Roll topology NAME back to the code and settings of an earlier version, keeping the current state.
 
