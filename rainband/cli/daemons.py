@@ -40,13 +40,6 @@ resource_option = click.option(
 )  # fmt: skip
 
 
-def daemon_config(config_file: str | None, settings: tuple[str, ...], **flags: object) -> Config:
-    """The settings of a daemon, including defaults. Raises InvalidConfig."""
-    from rainband.config.settings import Config
-
-    return Config.layer(options.load_settings(config_file, settings, **flags))
-
-
 def with_resources(config: Config, texts: tuple[str, ...]) -> Config:
     """Add each --resource to those of the settings. Raises UsageError."""
     from rainband.config.sources import from_json
@@ -119,7 +112,7 @@ def nimbus_command(
     """Run Nimbus, the master that assigns work to supervisors. Ctrl-C stops it, but the workers keep running."""
     shared = state if state is not None and "://" in state else None
     directory = state if shared is None else None
-    config = daemon_config(config_file, settings, nimbus_port=port, nimbus_state=shared, state_dir=directory)
+    config = options.load_config(config_file, settings, nimbus_port=port, nimbus_state=shared, state_dir=directory)
     log_to_stderr(verbose, config)
     stop_with(parent)
     raise_open_file_limit()
@@ -162,7 +155,7 @@ def supervisor_command(
     verbose: bool,
 ) -> None:
     """Run this machine's workers. Ctrl-C stops the supervisor, but its workers keep running until it starts again."""
-    config = daemon_config(
+    config = options.load_config(
         config_file, settings, state_dir=state, nimbus_seeds=list(seeds) or None, supervisor_secrets_dir=secrets,
         supervisor_worker_env=passed or None,
     )  # fmt: skip
@@ -209,7 +202,7 @@ def up_command(
     from rainband.cli.recall import Here, remembered
     from rainband.cli.ui import served_page
 
-    config = daemon_config(
+    config = options.load_config(
         config_file, settings, nimbus_port=port, state_dir=state, supervisor_secrets_dir=secrets,
         supervisor_worker_env=passed or None,
     )  # fmt: skip

@@ -17,7 +17,7 @@ import click
 
 from rainband.build import VERSION, describe
 from rainband.cli import options
-from rainband.cli.daemons import daemon_config, stopped_by_signals
+from rainband.cli.daemons import stopped_by_signals
 from rainband.cli.output import print_json, print_note, print_text
 from rainband.clock import Clock, SystemClock
 from rainband.errors import NotReached
@@ -116,7 +116,7 @@ def demo_command(kill_worker: str | None, limit: int | None, keep: bool, as_json
             with EmbeddedCluster(directory / "cluster", supervisors=SUPERVISORS, slots=SLOTS) as cluster:
                 display.line("cluster", f"{_daemons(cluster)}; ready after {clock.now() - began:.1f} s")
                 files = library_files()[:limit]
-                with served_page(cluster, daemon_config(None, ())) as page:
+                with served_page(cluster, options.load_config(None, ())) as page:
                     if page:
                         display.line("web UI", f"{page} shows the topology live until the count is finished")
                     demo = _count(cluster, files, directory / "counts", kill_worker, display, clock)

@@ -15,7 +15,6 @@ import click
 
 from rainband.build import VERSION, compiled, compiled_files
 from rainband.cli import options
-from rainband.cli.daemons import daemon_config
 from rainband.cli.output import print_json, print_text
 from rainband.config.settings import Config
 
@@ -39,7 +38,7 @@ class Finding(NamedTuple):
 @options.traceback_option
 def doctor_command(seeds: tuple[str, ...], config_file: str | None, settings: tuple[str, ...], as_json: bool) -> int:
     """Check this machine: Python, packages, the build, ports, disk, and whether Nimbus responds."""
-    config = daemon_config(config_file, settings, nimbus_seeds=list(seeds) or None)
+    config = options.load_config(config_file, settings, nimbus_seeds=list(seeds) or None)
     findings = [finding for check in CHECKS for finding in check(config)]
     for finding in findings:
         if as_json:

@@ -29,10 +29,10 @@ def drpc_command(
     verbose: bool,
 ) -> None:
     """Forward requests for /drpc/FUNCTION[/ARGS] to topologies, until Ctrl-C. Accepts the same tokens as the web UI."""
-    from rainband.cli.daemons import daemon_config, log_to_stderr, raise_open_file_limit, stopped_by_signals
+    from rainband.cli.daemons import log_to_stderr, raise_open_file_limit, stopped_by_signals
     from rainband.drpc.server import DRPCServer
 
-    config = daemon_config(config_file, settings)
+    config = options.load_config(config_file, settings)
     log_to_stderr(verbose, config)
     raise_open_file_limit()
     with stopped_by_signals(), DRPCServer(host, port, config["ui.tokens.file"], max_waiting) as server:

@@ -62,7 +62,7 @@ def edit_command(
     from rainband.ui.access import Role
     from rainband.ui.server import PageServer
 
-    config = daemons.daemon_config(config_file, settings, ui_port=port, state_dir=state, supervisor_secrets_dir=secrets)
+    config = options.load_config(config_file, settings, ui_port=port, state_dir=state, supervisor_secrets_dir=secrets)
     daemons.raise_open_file_limit()
     daemons.log_to_stderr(verbose)
     with daemons.stopped_by_signals(), contextlib.ExitStack() as stack:

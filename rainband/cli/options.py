@@ -156,6 +156,13 @@ def load_settings(config_file: str | None, settings: tuple[str, ...], **flags: o
     return sources.read_settings(Path(config_file) if config_file else None, os.environ, found)
 
 
+def load_config(config_file: str | None, settings: tuple[str, ...], **flags: object) -> Config:
+    """The same settings, including defaults. Raises InvalidConfig."""
+    from rainband.config.settings import Config
+
+    return Config.layer(load_settings(config_file, settings, **flags))
+
+
 def parse_setting(text: str) -> tuple[str, object]:
     """'a.b=3' -> ('a.b', '3'). The text is converted later, when its key is known. Values under `app` may be JSON."""
     key, equals, value = text.partition("=")
@@ -199,9 +206,7 @@ def parse_renames(texts: tuple[str, ...]) -> dict[str, str]:
 
 def connect(seeds: tuple[str, ...], config_file: str | None = None, settings: tuple[str, ...] = ()) -> Client:
     """Connect to the Nimbus that --nimbus or the settings name. If neither does, connect to that of `rainband up`."""
-    from rainband.config.settings import Config
-
-    client = client_of(Config.layer(load_settings(config_file, settings)), seeds)
+    client = client_of(load_config(config_file, settings), seeds)
     click.get_current_context().call_on_close(client.close)
     return client
 

@@ -19,7 +19,7 @@ from rainband.cli.from_storm import StormTarget
 from rainband.cli.guarantees import report_guarantee
 from rainband.cli.if_changed import find_running_plan, make_fingerprint
 from rainband.cli.loading import follow_start, wait_for_first_run
-from rainband.cli.options import client_of, load_settings, parse_renames
+from rainband.cli.options import client_of, load_config, parse_renames
 from rainband.cli.output import DeployOutput, keeping_warnings, print_error, print_json
 from rainband.cli.progress import replace_progress
 from rainband.cli.requirements import NONE, install_listed, list_requirements, with_requirements
@@ -40,7 +40,6 @@ from rainband.client.savepoints import Adjustments, read_savepoint, spouts_of
 from rainband.client.submission import dry_run
 from rainband.client.verification import watch
 from rainband.clock import SystemClock
-from rainband.config.settings import Config
 from rainband.errors import NotReached, Refused, TopologyNotFound, UsageError
 from rainband.packaging.bundle import project_of
 from rainband.packaging.environment import recording_variables
@@ -115,7 +114,7 @@ def submit_topology(options: SubmitOptions) -> int:
     renamed = parse_renames(options.rename_state)
     adjustments = Adjustments(options.drop_state, renamed, options.skip_unloadable, options.from_last_checkpoint)
     code = load_code(options, output)
-    with client_of(Config.layer(load_settings(options.config_file, options.settings)), options.seeds) as client:
+    with client_of(load_config(options.config_file, options.settings), options.seeds) as client:
         for warning in environment_warnings(code.variables, client.cluster().supervisors) if code.variables else ():
             output.note(f"warning: {warning}")
             output.warnings.append(warning)

@@ -37,12 +37,11 @@ def token_command(
 
     A new token is printed only once, because only its hash is stored in ui.tokens.file.
     """
-    from rainband.config.settings import Config
     from rainband.config.sources import expand_home
     from rainband.ui.access import Role
     from rainband.ui.tokens import TokenFile
 
-    config = Config.layer(options.load_settings(config_file, settings))
+    config = options.load_config(config_file, settings)
     tokens = TokenFile(expand_home(config["ui.tokens.file"]))
     if action == "create":
         token = tokens.create(name or role, Role(role), valid_s, user_header)

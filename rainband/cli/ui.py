@@ -40,10 +40,9 @@ def ui_command(
     """Serve the web UI and the REST API of the cluster until Ctrl-C. Stopping it does not affect topologies."""
     from rainband.cli.daemons import log_to_stderr, raise_open_file_limit, stopped_by_signals
     from rainband.cli.edit import editor_for
-    from rainband.config.settings import Config
     from rainband.ui.server import PageServer
 
-    config = Config.layer(options.load_settings(config_file, settings, ui_host=host, ui_port=port))
+    config = options.load_config(config_file, settings, ui_host=host, ui_port=port)
     log_to_stderr(verbose, config)
     raise_open_file_limit()
     control = options.control_of(config, seeds)
