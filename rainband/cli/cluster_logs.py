@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import datetime
 
-from rainband.cli.output import print_json, print_note, print_text
+from rainband.cli.output import print_note, print_result
 from rainband.client.blobs import Control
 from rainband.client.logs import search_logs, workers_of
 from rainband.client.running import Running
@@ -64,10 +64,8 @@ class ClusterLogs:
         if self.component and not entry.component and not entry.text.startswith("rainband."):
             self._note_once(UNLABELLED)
         for line in text.split("\n"):
-            if self.as_json:
-                print_json({"worker": worker, "line": line, "component": entry.component})
-            else:
-                print_text(f"{worker}: {line}")
+            document = {"worker": worker, "line": line, "component": entry.component}
+            print_result(self.as_json, document, f"{worker}: {line}")
 
     def _note_once(self, text: str) -> None:
         if text not in self.notes:

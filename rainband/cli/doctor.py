@@ -15,7 +15,7 @@ import click
 
 from rainband.build import VERSION, compiled, compiled_files
 from rainband.cli import options
-from rainband.cli.output import print_json, print_text
+from rainband.cli.output import print_result
 from rainband.config.settings import Config
 
 PACKAGES = ("pyzmq", "msgspec", "cloudpickle", "psutil", "kazoo", "click", "rich", "pathspec")
@@ -41,11 +41,8 @@ def doctor_command(seeds: tuple[str, ...], config_file: str | None, settings: tu
     config = options.load_config(config_file, settings, nimbus_seeds=list(seeds) or None)
     findings = [finding for check in CHECKS for finding in check(config)]
     for finding in findings:
-        if as_json:
-            print_json(finding._asdict())
-        else:
-            fix = f" -> {finding.fix}" if finding.fix else ""
-            print_text(f"{finding.state:<4}  {finding.what:<10} {finding.text}{fix}")
+        fix = f" -> {finding.fix}" if finding.fix else ""
+        print_result(as_json, finding._asdict(), f"{finding.state:<4}  {finding.what:<10} {finding.text}{fix}")
     return 1 if any(finding.state == "bad" for finding in findings) else 0
 
 

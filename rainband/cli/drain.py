@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import click
 
 from rainband.cli import options
-from rainband.cli.output import print_json, print_note, print_text
+from rainband.cli.output import print_json, print_note, print_result, print_text
 from rainband.client.drains import TIMEOUT_S
 from rainband.errors import UsageError
 
@@ -33,7 +33,7 @@ def drain_command(supervisor: str, undo: bool, stopping: bool, client: Client, t
     if undo:
         client.undrain(supervisor)
         done = {"supervisor": supervisor, "done": "undrained"}
-        print_json(done) if as_json else print_text(f"{supervisor} can receive tasks again")
+        print_result(as_json, done, f"{supervisor} can receive tasks again")
         return
     moved = client.drain(supervisor, stopping=stopping, timeout_s=timeout_s)
     names, short = [one.name for one in moved], {one.name: one.slots_missing for one in moved if one.slots_missing}

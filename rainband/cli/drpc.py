@@ -8,7 +8,7 @@ from typing import TextIO
 import click
 
 from rainband.cli import options
-from rainband.cli.output import print_json, print_text
+from rainband.cli.output import print_result
 from rainband.drpc.client import DEFAULT, PORT, DRPCClient
 
 
@@ -36,10 +36,8 @@ def drpc_command(
     log_to_stderr(verbose, config)
     raise_open_file_limit()
     with stopped_by_signals(), DRPCServer(host, port, config["ui.tokens.file"], max_waiting) as server:
-        if as_json or config["log.format"] == "json":
-            print_json({"address": server.address})
-        else:
-            print_text(f"drpc        {server.address}/drpc/FUNCTION/ARGS     (Ctrl-C stops it)")
+        text = f"drpc        {server.address}/drpc/FUNCTION/ARGS     (Ctrl-C stops it)"
+        print_result(as_json or config["log.format"] == "json", {"address": server.address}, text)
         threading.Event().wait()
 
 
@@ -57,7 +55,4 @@ def drpc_client_command(
     """Call FUNCTION with the text ARGS, and print its result."""
     with DRPCClient(server, token=token_file.read() if token_file else None) as client:
         result = client.execute(function, args, timeout_s)
-    if as_json:
-        print_json({"result": result})
-    else:
-        print_text(result)
+    print_result(as_json, {"result": result}, result)

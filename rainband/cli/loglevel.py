@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, get_args
 import click
 
 from rainband.cli import options
-from rainband.cli.output import parse_duration, print_json, print_text
+from rainband.cli.output import parse_duration, print_result
 from rainband.cli.topologies import count
 from rainband.errors import NotReached
 from rainband.records.questions import LogLevel
@@ -34,9 +34,7 @@ def loglevel_command(name: str, level: LogLevel, duration: str, logger: str, cli
     found = client.topology(name).set_log_level(level, seconds, logger)
     if not found:
         raise NotReached(f"no worker of {name} has responded", f"See: rainband monitor {name}")
-    if as_json:
-        print_json({"name": name, "logger": logger, "seconds": seconds, "levels": found})
-    else:
-        levels = ", ".join(sorted(set(found.values())))
-        until = f"for {duration}" if seconds else "again"
-        print_text(f"{count(len(found), 'worker')} of {name}: {logger or 'all loggers'} at {levels} {until}")
+    levels = ", ".join(sorted(set(found.values())))
+    until = f"for {duration}" if seconds else "again"
+    text = f"{count(len(found), 'worker')} of {name}: {logger or 'all loggers'} at {levels} {until}"
+    print_result(as_json, {"name": name, "logger": logger, "seconds": seconds, "levels": found}, text)

@@ -28,6 +28,14 @@ def print_text(text: str) -> None:
     sys.stdout.flush()
 
 
+def print_result(as_json: bool, document: object, text: str) -> None:
+    """Print the document with --json, and otherwise the text."""
+    if as_json:
+        print_json(document)
+    else:
+        print_text(text)
+
+
 def print_note(text: str) -> None:
     """Print text for people on stderr: progress, warnings, and what to do next.
 

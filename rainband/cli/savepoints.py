@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import click
 
 from rainband.cli import options
-from rainband.cli.output import format_table, print_json, print_text
+from rainband.cli.output import format_table, print_json, print_result, print_text
 from rainband.clock import SystemClock
 
 if TYPE_CHECKING:
@@ -33,10 +33,8 @@ def savepoint_command(name: str, file: Path, wait_s: float | None, client: Clien
     began = clock.now()
     client.topology(name).savepoint(file, wait_s)
     seconds, size = round(clock.now() - began, 2), file.stat().st_size
-    if as_json:
-        print_json({"name": name, "done": "saved", "file": str(file), "bytes": size, "seconds": seconds})
-    else:
-        print_text(f"{name} saved after {seconds:.1f} s: {file}, {size / 1e3:,.0f} kB")
+    document = {"name": name, "done": "saved", "file": str(file), "bytes": size, "seconds": seconds}
+    print_result(as_json, document, f"{name} saved after {seconds:.1f} s: {file}, {size / 1e3:,.0f} kB")
 
 
 @click.command("checkpoints")

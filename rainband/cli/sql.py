@@ -20,7 +20,7 @@ from rainband.cli.daemons import log_to_stderr, stopped_by_signals
 from rainband.cli.exit_deadline import ExitDeadline
 from rainband.cli.failures import FirstErrors, late_rows, rows_lost
 from rainband.cli.local_run import REDRAW_S, gave_up, never_ran, watch
-from rainband.cli.output import escape_controls, one_line, print_json, print_note, print_text
+from rainband.cli.output import escape_controls, one_line, print_note, print_result, print_text
 from rainband.cli.progress import wait_for_news
 from rainband.cli.sql_files import is_sql_file, load_query, query_in
 from rainband.cli.targets import topology_settings
@@ -67,7 +67,9 @@ def sql_command(
 
     query = load_query(text) if is_sql_file(text) else query_in(Path.cwd(), sys.stdin.read() if text == "-" else text)
     if explain:
-        _explain(query.explain(), as_json)
+        components = query.explain()
+        explained = "\n".join(["\n    ".join([name, *lines]) for name, lines in components.items()])
+        print_result(as_json, {"components": components}, explained)
         return 0
     is_live = query.changes and sys.stdout.isatty()
     show = Lines() if as_json else LiveTable(query.columns, query.sorted_by) if is_live else Table(query.columns)
@@ -98,13 +100,6 @@ def sql_command(
 def _note(text: str) -> None:
     NOTE_IS_LAST.set()
     print_note(text)
-
-
-def _explain(components: Mapping[str, Sequence[str]], as_json: bool) -> None:
-    if as_json:
-        print_json({"components": components})
-    else:
-        print_text("\n".join(["\n    ".join([name, *lines]) for name, lines in components.items()]))
 
 
 def _report_letters(running: LocalRunning) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 
 from rainband.cli import options
-from rainband.cli.output import print_json, print_note, print_text
+from rainband.cli.output import print_json, print_note, print_result, print_text
 from rainband.config.options import LONGEST_S
 from rainband.errors import UsageError
 
@@ -54,7 +54,7 @@ def token_command(
         if name is None:
             raise UsageError("which token?", "Pass its --name; rainband token list shows the names")
         tokens.revoke(name)
-        print_json({"name": name, "done": "revoked"}) if as_json else print_text(f"{name} revoked")
+        print_result(as_json, {"name": name, "done": "revoked"}, f"{name} revoked")
     else:
         for stored in tokens.read():
             found: dict[str, object] = {"name": stored.name, "role": stored.role.value}
@@ -65,4 +65,4 @@ def token_command(
             if stored.expires_at is not None:
                 found["expires_at"] = stored.expires_at
                 text += f", {'expired' if tokens.has_expired(stored) else 'expires'} at {stored.expiry}"
-            print_json(found) if as_json else print_text(text)
+            print_result(as_json, found, text)

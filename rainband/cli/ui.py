@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import click
 
 from rainband.cli import options
-from rainband.cli.output import print_json, print_note, print_text
+from rainband.cli.output import print_note, print_result
 from rainband.errors import RainbandError
 
 if TYPE_CHECKING:
@@ -52,10 +52,8 @@ def ui_command(
             editor_for(flows, config, seeds) if flows else contextlib.nullcontext() as editor,
             PageServer(control, config, extension=editor.extension() if editor else None) as server,
         ):
-            if as_json or config["log.format"] == "json":
-                print_json({"page": server.address})
-            else:
-                print_text(f"web UI      {server.address}     (Ctrl-C stops it)")
+            text = f"web UI      {server.address}     (Ctrl-C stops it)"
+            print_result(as_json or config["log.format"] == "json", {"page": server.address}, text)
             while True:
                 threading.Event().wait(60.0)
     finally:
