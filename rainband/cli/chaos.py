@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from rainband.cli import options
+from rainband.cli.demo import user_components
 from rainband.cli.output import parse_duration, print_json, print_text
 from rainband.clock import Clock, SystemClock
 from rainband.errors import NotReached, Refused, UsageError
@@ -85,7 +86,7 @@ def kill_and_watch(
     at = clock.now()
     report: dict[str, Any] = {
         "topology": running.name,
-        "killed": {"pid": victim.pid, "port": victim.port, "components": components_of(victim)},
+        "killed": {"pid": victim.pid, "port": victim.port, "components": user_components(victim)},
     }
     report |= time_recovery(running, victim, at, timeout_s, clock)
     report["ledger"] = count_roots(running.statistics(), before)
@@ -107,10 +108,6 @@ def choose_victim(
     if not victims:
         raise Refused(f"no worker of {statistics.name} is running" + (f" {component}" if component else ""))
     return generator.choice(sorted(victims, key=lambda worker: worker.port))
-
-
-def components_of(worker: WorkerHeartbeat) -> list[str]:
-    return sorted({task.component for task in worker.tasks if not task.component.startswith("__")})
 
 
 def time_recovery(

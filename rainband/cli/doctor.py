@@ -47,10 +47,7 @@ def doctor_command(seeds: tuple[str, ...], config_file: str | None, settings: tu
 
 
 def check_python(config: Config) -> Iterator[Finding]:
-    good = sys.version_info >= (3, 11)
-    yield Finding(
-        "python", "ok" if good else "bad", f"{sys.version.split()[0]} at {sys.executable}", "" if good else "3.11+"
-    )
+    yield Finding("python", "ok", f"{sys.version.split()[0]} at {sys.executable}")
 
 
 def check_build(config: Config) -> Iterator[Finding]:

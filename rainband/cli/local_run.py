@@ -23,7 +23,7 @@ from rainband.cli.from_storm import StormTarget
 from rainband.cli.options import parse_renames
 from rainband.cli.output import format_table, one_line, print_json, print_note, print_nothing, print_text
 from rainband.cli.progress import has_end, status_line, wait_for_news, with_bar
-from rainband.cli.requirements import install_requirements, with_requirements
+from rainband.cli.requirements import install_listed, list_requirements, with_requirements
 from rainband.cli.stopped_line import StoppedLine, retry_times_s
 from rainband.cli.targets import load_target, print_warnings, silence_user_code, topology_settings
 from rainband.clock import Clock, SystemClock
@@ -152,7 +152,8 @@ def prepare_topology(target: str | Topology, options: LocalOptions) -> tuple[Top
     warnings: list[str] = []
     pinned: list[str] = []
     if isinstance(target, str):
-        pinned = install_requirements(target, options.requirements, options.wheels, warnings, submitting=False)
+        listed = list_requirements(target, options.requirements, options.wheels, warnings, submitting=False)
+        pinned = install_listed(listed)
         topology = load_target(target, options.arguments, settings, None, options.storm)
     else:
         topology = target.with_config(settings) if settings else target

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 import click
 
 from rainband.cli.output import parse_duration
-from rainband.errors import InvalidConfig, UsageError, did_you_mean
+from rainband.errors import InvalidConfig, UsageError
 
 if TYPE_CHECKING:
     from rainband.client.client import Client
@@ -176,8 +176,8 @@ def parse_setting(text: str) -> tuple[str, object]:
     return key, value
 
 
-def parse_parallelism(texts: tuple[str, ...], known: tuple[str, ...] | None = None) -> dict[str, int]:
-    """('count=4',) -> {'count': 4}. Raises UsageError. If the `known` components are given, it suggests a name."""
+def parse_parallelism(texts: tuple[str, ...]) -> dict[str, int]:
+    """('count=4',) -> {'count': 4}. Raises UsageError."""
     result = {}
     for text in texts:
         component, equals, number = text.rpartition("=")
@@ -185,9 +185,6 @@ def parse_parallelism(texts: tuple[str, ...], known: tuple[str, ...] | None = No
         if not equals or not component or not valid:
             shown = text if len(text) <= 80 else text[:77] + "..."
             raise UsageError(f"-e {shown!r} is not COMPONENT=N with N from 1 to {EXECUTORS_MAX:,}", "Write -e count=4")
-        if known is not None and component not in known:
-            fix = did_you_mean(component, known) or f"The components are {', '.join(known)}"
-            raise UsageError(f"there is no component {component!r}", fix)
         result[component] = int(number)
     return result
 

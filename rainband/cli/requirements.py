@@ -42,13 +42,6 @@ class ListedRequirements:
     built_wheels: dict[str, Path] = field(default_factory=dict)  # by requirement: the URL and any marker
 
 
-def install_requirements(
-    target: str, named: Sequence[str], wheels: str | None, warnings: list[str], *, submitting: bool
-) -> list[str]:
-    """Make the packages of the topology FILE[:NAME] importable here. Returns them, pinned. Raises a RainbandError."""
-    return install_listed(list_requirements(target, named, wheels, warnings, submitting=submitting))
-
-
 def list_requirements(
     target: str, named: Sequence[str], wheels: str | None, warnings: list[str], *, submitting: bool
 ) -> ListedRequirements:

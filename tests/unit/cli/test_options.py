@@ -45,11 +45,6 @@ def test_bad_parallelism(text: str) -> None:
         parse_parallelism((text,))
 
 
-def test_unknown_component_gives_a_hint() -> None:
-    with pytest.raises(UsageError, match="Did you mean 'count'"):
-        parse_parallelism(("cuont=2",), ("count", "split"))
-
-
 def test_a_client_tries_for_as_long_as_the_setting_says(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("RAINBAND_NIMBUS_CLIENT_TIMEOUT_SECS", "0.25")
     with click.Context(click.Command("list")):
