@@ -13,7 +13,7 @@ from rainband.cli import options
 from rainband.cli.demo import user_components
 from rainband.cli.output import parse_duration, print_json, print_text
 from rainband.clock import Clock, SystemClock
-from rainband.errors import NotReached, Refused, UsageError
+from rainband.errors import NotReached, Refused, UsageError, did_you_mean
 
 if TYPE_CHECKING:
     from rainband.client.client import Client, Running
@@ -97,8 +97,6 @@ def choose_victim(
     statistics: Statistics, assignment: Assignment, generator: random.Random, component: str | None
 ) -> WorkerHeartbeat:
     """Choose a running worker, or one that runs `component`. Raises Refused if there is none."""
-    from rainband.errors import did_you_mean
-
     known = {placement.executor.component for placement in assignment.placements}
     if component is not None and component not in known:
         fix = did_you_mean(component, known) or f"The components are {sorted(known)}"

@@ -17,6 +17,7 @@ from rainband.build import VERSION, compiled, compiled_files
 from rainband.cli import options
 from rainband.cli.output import print_result
 from rainband.config.settings import Config
+from rainband.errors import NotAllowed, RainbandError, Refused
 
 PACKAGES = ("pyzmq", "msgspec", "cloudpickle", "psutil", "kazoo", "click", "rich", "pathspec")
 DISK_FREE_MIN_BYTES = 1 << 30
@@ -70,7 +71,6 @@ def check_packages(config: Config) -> Iterator[Finding]:
 
 def check_libzmq() -> Iterator[Finding]:
     """Check the C library behind pyzmq, which has its own version."""
-    from rainband.errors import Refused
     from rainband.messaging.sockets import libzmq
 
     try:
@@ -116,8 +116,6 @@ def check_ports(config: Config) -> Iterator[Finding]:
 
 def check_nimbus(config: Config) -> Iterator[Finding]:
     """Check whether a Nimbus answers. If none does, that may be intended, so it is only a warning."""
-    from rainband.errors import NotAllowed, RainbandError
-
     seeds = ", ".join(options.seeds_of(config))
     try:
         with options.client_of(config) as client:
@@ -141,7 +139,6 @@ def check_zookeeper(config: Config) -> Iterator[Finding]:
     if "://" not in config["nimbus.state"]:
         return
     from rainband.cluster.zookeeper_check import check
-    from rainband.errors import RainbandError
     from rainband.nimbus.storage import CredentialsNotMade, credentials, tls
 
     try:
