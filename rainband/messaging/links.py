@@ -44,9 +44,6 @@ class PeerReplaced:
         self.new_incarnation = new_incarnation
         self.lost_roots = lost_roots
 
-    def __repr__(self) -> str:
-        return f"PeerReplaced({self.address}, {self.old_incarnation}, {self.new_incarnation}, {self.lost_roots})"
-
 
 class PeerLost:
     """The process `incarnation` at `address` died at `died_at` or earlier. `lost_roots` as in PeerReplaced."""
@@ -56,9 +53,6 @@ class PeerLost:
         self.address = address
         self.incarnation = incarnation
         self.lost_roots = lost_roots
-
-    def __repr__(self) -> str:
-        return f"PeerLost({self.address}, {self.incarnation}, {self.lost_roots})"
 
 
 class FencedByPeer:

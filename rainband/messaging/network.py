@@ -68,11 +68,9 @@ class Network(Protocol):
 
 
 class ZmqNetwork:
-    """Frames over TCP. `wait` also ends when one of `also` (sockets or file descriptors) becomes readable."""
+    """Frames over TCP. `wait` also ends when a socket or file descriptor given to `watch` becomes readable."""
 
-    def __init__(
-        self, host: str, port: int, keys: Keys | None = None, also: Sequence[Socket | int] = (), insecure: bool = False
-    ) -> None:
+    def __init__(self, host: str, port: int, keys: Keys | None = None, insecure: bool = False) -> None:
         """Listen on `host:port` (0: any free port). Raises NotAllowed if other machines can reach the address and there
         are no keys, and Refused if the port is in use or no file descriptor is free.
         """
@@ -97,8 +95,6 @@ class ZmqNetwork:
         self._poller = zmq.Poller()
         self._poller.register(self._pull, zmq.POLLIN)
         self._poller.register(self._bell.descriptor, zmq.POLLIN)
-        for item in also:
-            self.watch(item)
 
     def _prepare(self, host: str, port: int) -> None:
         """Open everything that needs a file descriptor, or nothing. The authenticator comes last, because its thread

@@ -16,7 +16,7 @@ import struct
 import threading
 import weakref
 from collections import deque
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from contextvars import ContextVar
 from functools import cache, partial
@@ -75,17 +75,16 @@ class RpcServer:
     """The server side, in Nimbus. It belongs to one thread, and others may only call `wake`.
 
     `dropped` counts messages without a valid number, which cannot be answered. `refused` counts requests that could not
-    be decoded and got a Failure, and `unroutable` answers whose client had left or did not read.
+    be decoded and got a Failure.
     """
 
-    def __init__(self, host: str, port: int, keys: Keys | None = None, insecure: bool = False) -> None:
+    def __init__(self, host: str, port: int, keys: Keys | None = None) -> None:
         """Listen on `host:port` (0: any free port). Raises Refused if the port is in use, and NotAllowed if other
         machines can reach the address and there are no keys.
         """
-        check_exposure(host, keys, insecure)
+        check_exposure(host, keys, insecure=False)
         self.dropped = 0
         self.refused = 0
-        self.unroutable = 0
         self.has_more = False  # the last poll may have left requests unread
         self._context = new_context()
         self._gate = make_authenticator(self._context, keys)
@@ -106,11 +105,11 @@ class RpcServer:
         with suppress(zmq.ZMQError):
             self._router.bind(endpoint("127.0.0.1", self.port))
 
-    def poll(self, timeout_s: float, also: Sequence[Socket | int] = ()) -> list[tuple[bytes, int, Request]]:
-        """Requests as (peer, request id, request). Waits up to `timeout_s` for one, for `also`, or for `wake`."""
+    def poll(self, timeout_s: float) -> list[tuple[bytes, int, Request]]:
+        """Requests as (peer, request id, request). Waits up to `timeout_s` for one, or for `wake`."""
         found: list[tuple[bytes, int, Request]] = []
         messages = 0
-        for parts in poll_and_receive(self._router, self._bell, timeout_s, also):
+        for parts in poll_and_receive(self._router, self._bell, timeout_s, ()):
             self._read(parts, found)
             messages += 1
         self.has_more = messages >= POLL_LIMIT
@@ -143,7 +142,6 @@ class RpcServer:
         try:
             self._router.send_multipart([peer, _NUMBER.pack(request_id), payload], zmq.NOBLOCK)
         except zmq.ZMQError:
-            self.unroutable += 1
             return False
         return True
 

@@ -146,7 +146,9 @@ class WakeUp:
     """Ends a poll from another thread. Any thread may call `ring`. The thread that polls `descriptor` calls `clear`."""
 
     def __init__(self) -> None:
-        self.descriptor, self._write = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC) if hasattr(os, "pipe2") else _pipe()
+        self.descriptor, self._write = os.pipe()
+        os.set_blocking(self.descriptor, False)
+        os.set_blocking(self._write, False)
 
     def ring(self) -> None:
         # If the pipe is full, it was rung already. If it is closed, no thread polls it any more.
@@ -185,10 +187,3 @@ def poll_and_receive(
     if bell.descriptor in dict(poller.poll(poll_ms(timeout_s))):
         bell.clear()
     return receive_all(socket)
-
-
-def _pipe() -> tuple[int, int]:
-    read, write = os.pipe()
-    os.set_blocking(read, False)
-    os.set_blocking(write, False)
-    return read, write

@@ -319,11 +319,10 @@ def test_a_client_survives_a_nimbus_that_talks_nonsense(connect: Callable[..., R
     context.term()
 
 
-def test_an_answer_to_one_who_left_is_counted() -> None:
+def test_an_answer_to_one_who_left_is_not_sent() -> None:
     server = RpcServer("127.0.0.1", 0)
     assert not server.reply(b"nobody", 1, Done())
     assert not server.push(b"nobody", HeartbeatWanted())
-    assert server.unroutable == 2
     server.close()
     server.close()
 
