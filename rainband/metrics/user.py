@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 import sys
 from numbers import Integral
-from typing import Final, SupportsFloat, Union
+from typing import Final, SupportsFloat, TypeVar, Union
 
 from rainband.errors import UsageError
 from rainband.metrics.histogram import Histogram
@@ -60,6 +60,7 @@ class Observations:
 
 
 Metric = Union[Counter, Gauge, Observations]
+M = TypeVar("M", bound=Metric)
 
 
 class UserMetrics:
@@ -77,39 +78,27 @@ class UserMetrics:
 
     def counter(self, name: str) -> Counter:
         found = self.metrics.get(name)
-        if found is None:
-            found = Counter()
-            self.keep(name, found)
-        if not isinstance(found, Counter):
-            raise taken(name, found)
-        return found
+        return found if isinstance(found, Counter) else self.keep(name, Counter())
 
     def gauge(self, name: str) -> Gauge:
         found = self.metrics.get(name)
-        if found is None:
-            found = Gauge()
-            self.keep(name, found)
-        if not isinstance(found, Gauge):
-            raise taken(name, found)
-        return found
+        return found if isinstance(found, Gauge) else self.keep(name, Gauge())
 
     def histogram(self, name: str) -> Observations:
         found = self.metrics.get(name)
-        if found is None:
-            found = Observations()
-            self.keep(name, found)
-        if not isinstance(found, Observations):
-            raise taken(name, found)
-        return found
+        return found if isinstance(found, Observations) else self.keep(name, Observations())
 
-    def keep(self, name: object, metric: Metric) -> None:
-        """Keep a new metric. Raises UsageError for an invalid name, or if there are too many."""
+    def keep(self, name: object, metric: M) -> M:
+        """Keep and return a new metric. Raises UsageError for an invalid or taken name, or if there are too many."""
         if not isinstance(name, str) or not 0 < len(name) <= CHARACTERS_MAX or not name.isprintable():
             raise UsageError(f"{name!r:.120} is not a valid metric name", f"Use up to {CHARACTERS_MAX} characters")
+        if name in self.metrics:
+            raise taken(name, self.metrics[name])
         if len(self.metrics) >= METRICS_MAX:
             fix = "Use few names, and put variable data in a tuple field"
             raise UsageError(f"a task may have {METRICS_MAX} metrics, and '{name}' is one too many", fix)
         self.metrics[str.__str__(name)] = metric  # a subclass, such as NumPy's, cannot be serialized
+        return metric
 
     def restart_counts(self) -> None:
         """Count from zero, in the same objects. Gauges and an outage describe the present, so they stay."""
