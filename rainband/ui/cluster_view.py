@@ -8,7 +8,7 @@ from typing import TypeVar
 
 import msgspec
 
-from rainband.client.blobs import Control
+from rainband.client.blobs import Control, expect
 from rainband.client.logs import search_logs, workers_of
 from rainband.client.running import Running
 from rainband.clock import Clock, SystemClock
@@ -213,7 +213,4 @@ class ClusterView:
         return ListedTopology(**summary, **{name: getattr(now, name) for name in more + health + progress})
 
     def _call(self, request: Request, kind: type[R]) -> R:
-        answer = self.control.call(request)
-        if not isinstance(answer, kind):
-            raise RainbandError(f"Nimbus answered {type(request).__name__} with {type(answer).__name__}")
-        return answer
+        return expect(self.control.call(request), kind)
