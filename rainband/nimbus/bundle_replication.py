@@ -12,7 +12,7 @@ import hashlib
 import logging
 import queue
 import threading
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from rainband.clock import Clock
@@ -270,13 +270,8 @@ class BundleReplication:
         except RainbandError as error:
             log.warning("%s", error)
 
-    @contextlib.contextmanager
-    def _connected(self, address: str) -> Iterator[RpcClient]:
-        client = RpcClient([address], PEER_S, self._keys)
-        try:
-            yield client
-        finally:
-            client.close()
+    def _connected(self, address: str) -> contextlib.AbstractContextManager[RpcClient]:
+        return contextlib.closing(RpcClient([address], PEER_S, self._keys))
 
 
 def not_copied(digest: str, why: str) -> NotCopied:

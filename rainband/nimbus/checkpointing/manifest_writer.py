@@ -11,7 +11,7 @@ from itertools import product
 from rainband.buckets import local_path, normalized
 from rainband.checkpoints.pieces import DamagedFile
 from rainband.checkpoints.run_folder import RunFolder, is_unused, manifest_name
-from rainband.cluster.blobs import PIECE_BYTES, Blobs
+from rainband.cluster.blobs import Blobs, read_bundle
 from rainband.errors import RainbandError, StoreError, without_passwords
 from rainband.nimbus.checkpointing.manifests import FolderCheck, ManifestWrite, WriteResult
 from rainband.records.manifests import gap_mark
@@ -69,7 +69,7 @@ class ManifestWriter:
                 advice = ": mount it, or recreate it if it was deleted" if local_path(write.url) else ""
                 raise StoreError(f"Nimbus cannot see the workers' files in {folder.url}{advice}")
             if f"code-{plan.bundle}" not in present:
-                folder.write(f"code-{plan.bundle}", self._read_code(plan.bundle))
+                folder.write(f"code-{plan.bundle}", read_bundle(self._blobs, plan.bundle))
             if f"plan-{manifest.plan}" not in present:
                 folder.write(f"plan-{manifest.plan}", plan.encode())
         folder.write_manifest(manifest)
@@ -80,11 +80,6 @@ class ManifestWriter:
                 if earlier.names():
                     moved_to = "" if url == write.url else without_passwords(normalized(write.url))
                     earlier.write(gap_mark(manifest.lineage, 0), moved_to.encode())
-
-    def _read_code(self, digest: str) -> bytes:
-        first, size = self._blobs.read(digest, 0, PIECE_BYTES)
-        rest = [self._blobs.read(digest, offset, PIECE_BYTES)[0] for offset in range(PIECE_BYTES, size, PIECE_BYTES)]
-        return b"".join([first, *rest])
 
 
 def missing_files(check: FolderCheck) -> list[str]:
