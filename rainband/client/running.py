@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
-from rainband.client.blobs import Control, RetryingControl
+from rainband.client.blobs import Control, RetryingControl, expect
 from rainband.client.deploys import deploy, log, rollback_target, with_fresh_savepoint
 from rainband.client.letters import LetterClient
 from rainband.client.notebook import LiveView, is_in_kernel
@@ -634,10 +634,7 @@ class Running:
         )
 
     def _call(self, request: Request, kind: type[R]) -> R:
-        answer = self._control.call(request)
-        if not isinstance(answer, kind):
-            raise RainbandError(f"Nimbus answered {type(request).__name__} with {type(answer).__name__}")
-        return answer
+        return expect(self._control.call(request), kind)
 
     def _wait(
         self, reached: Callable[[Statistics], object], timeout_s: float, complaint: str, awaits_loading: bool = False
