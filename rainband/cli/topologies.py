@@ -123,34 +123,27 @@ def count(number: int, noun: str) -> str:
     return f"{number} {noun}" + ("" if number == 1 else "s")
 
 
-def _report(as_json: bool, name: str, did: str) -> None:
-    if as_json:
-        print_json({"name": name, "done": did})
-    else:
-        print_text(f"{name} {did}")
-
-
 @click.command("activate")
 @click.argument("name")
 @click.option("--accept-tables", is_flag=True, help="Accept the tables flagged by health since a restore as correct.")
 @options.cluster_options
 @options.json_option
-@options.verbose_option
-def activate_command(name: str, accept_tables: bool, client: Client, as_json: bool, verbose: bool) -> None:
+@options.traceback_option
+def activate_command(name: str, accept_tables: bool, client: Client, as_json: bool) -> None:
     """Resume the spouts of topology NAME."""
     client.topology(name).activate(accept_tables=accept_tables)
-    _report(as_json, name, "activated")
+    output.print_result(as_json, {"name": name, "done": "activated"}, f"{name} activated")
 
 
 @click.command("deactivate")
 @click.argument("name")
 @options.cluster_options
 @options.json_option
-@options.verbose_option
-def deactivate_command(name: str, client: Client, as_json: bool, verbose: bool) -> None:
+@options.traceback_option
+def deactivate_command(name: str, client: Client, as_json: bool) -> None:
     """Pause the spouts of topology NAME. Pending tuples are still processed."""
     client.topology(name).deactivate()
-    _report(as_json, name, "deactivated")
+    output.print_result(as_json, {"name": name, "done": "deactivated"}, f"{name} deactivated")
 
 
 @click.command("rebalance")
@@ -161,7 +154,7 @@ def deactivate_command(name: str, client: Client, as_json: bool, verbose: bool) 
 @options.cluster_options
 @options.timeout_option(None, "How long to wait for the change to finish (default: the wait plus 45 s).")
 @options.json_option
-@options.verbose_option
+@options.traceback_option
 def rebalance_command(
     name: str,
     wait_s: float | None,
@@ -170,7 +163,6 @@ def rebalance_command(
     client: Client,
     timeout_s: float | None,
     as_json: bool,
-    verbose: bool,
 ) -> None:
     """Change the number of workers or executors of topology NAME. Without -n and -e, redistribute its load.
 
@@ -271,7 +263,7 @@ def described_moves(moved: Mapping[str, Sequence[int]], plan: Plan) -> str:
 @options.cluster_options
 @options.timeout_option(None, "How long to wait (default: the wait plus 30 s); the kill continues regardless.")
 @options.json_option
-@options.verbose_option
+@options.traceback_option
 def kill_command(
     name: str,
     savepoint: str | None,
@@ -280,7 +272,6 @@ def kill_command(
     client: Client,
     timeout_s: float | None,
     as_json: bool,
-    verbose: bool,
 ) -> None:
     """Stop the spouts of topology NAME, let pending tuples finish, and remove the topology.
 
