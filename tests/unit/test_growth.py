@@ -358,9 +358,18 @@ def position_in(path):
     return Position(head_size=len(head), head_check=crc32(head))
 
 
+GLOBS = [
+    ("{}-*.csv", "{}-a.csv"),
+    ("*-{}.csv", "a-{}.csv"),
+    ("[ab]-{}-?.csv", "a-{}-b.csv"),
+    ("*/{}.csv", "a/{}.csv"),
+    ("**/{}/*.csv", "a/b/{}/c.csv"),
+]
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize(
-    ("pattern", "path"),
-    [("{}.csv", "{}.csv"), ("{}/*.csv", "{}/a.csv"), ("{}", "{}/a.csv"), ("{}-*.csv", "{}-a.csv")],
+    ("pattern", "path"), [("{}.csv", "{}.csv"), ("{}/*.csv", "{}/a.csv"), ("{}", "{}/a.csv"), *GLOBS]
 )
 @pytest.mark.parametrize("folder", ["old", "new"])
 def test_a_restore_does_not_compare_each_file_with_each_pattern(tmp_path, pattern, path, folder):
@@ -376,11 +385,17 @@ def test_a_restore_does_not_compare_each_file_with_each_pattern(tmp_path, patter
     check_linear("files/moving.py", job)
 
 
-def test_many_patterns_in_one_folder_share_its_listing(tmp_path):
+@pytest.mark.slow
+@pytest.mark.parametrize(("pattern", "path"), GLOBS)
+def test_many_patterns_in_one_folder_share_its_listing(tmp_path, pattern, path):
     def job(size):
-        for number in range(size):
-            (tmp_path / f"{number}-a.csv").touch()
-        assert len(LocalFiles([f"{number}-*.csv" for number in range(size)], str(tmp_path)).matching()) == size
+        numbers = range(size, 0, -1)
+        paths = list(map(path.format, numbers))
+        for name in [*paths, f".{paths[0]}", path.format(0)]:
+            (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+            (tmp_path / name).touch()
+        files = LocalFiles(list(map(pattern.format, numbers)), str(tmp_path))
+        assert [entry.path for entry in files.matching()] == paths
 
     check_linear("/glob.py", job)
 
