@@ -13,6 +13,7 @@ TESTS_SHOWN = 10
 FILES_SHOWN = 20
 # Listing the running processes takes milliseconds, which is longer than most unit tests.
 LISTING_INTERVAL_S = 0.5
+IN_PROCESS = ("tests/unit/", "tests/examples/")
 
 
 def cpu_s():
@@ -33,10 +34,10 @@ class Meter:
     def __init__(self):
         self.listed_at = self.descendants_s = self.ended_s = self.total_s = 0.0
 
-    def lap_s(self):
+    def lap_s(self, starts_servers=True):
         """The CPU time of this process and all its descendants since the last call."""
         ended_s = sum(os.times()[2:4])
-        if ended_s != self.ended_s or time.monotonic() > self.listed_at + LISTING_INTERVAL_S:
+        if ended_s != self.ended_s or (starts_servers and time.monotonic() > self.listed_at + LISTING_INTERVAL_S):
             self.listed_at, self.descendants_s, self.ended_s = time.monotonic(), descendants_cpu_s(), ended_s
         before_s, self.total_s = self.total_s, cpu_s() + self.descendants_s
         return max(0.0, self.total_s - before_s)  # an orphan takes its time with it
@@ -55,7 +56,7 @@ def pytest_runtest_call(item):
     try:
         return (yield)
     finally:
-        is_quick = item.nodeid.startswith(("tests/unit/", "tests/examples/")) and not item.get_closest_marker("slow")
+        is_quick = item.nodeid.startswith(IN_PROCESS) and not item.get_closest_marker("slow")
         if is_quick:
             item.user_properties.append(("cpu_s", cpu_s() - before))
 
@@ -65,7 +66,8 @@ def pytest_runtest_teardown(item):
     try:
         return (yield)
     finally:
-        item.user_properties.append(("cpu_with_fixtures_s", METER.lap_s()))
+        lap_s = METER.lap_s(starts_servers=not item.nodeid.startswith(IN_PROCESS))
+        item.user_properties.append(("cpu_with_fixtures_s", lap_s))
 
 
 def list_costly_files(terminal):
