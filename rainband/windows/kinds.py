@@ -218,7 +218,11 @@ class Calendar(Aligned):
         raise NotImplementedError
 
     def spans(self, time: float) -> Sequence[Span]:
-        return (_calendar_span(self, self.day_of(time)),)
+        day = self.day_of(time)
+        span = _calendar_span(self, day)
+        if time >= span[1]:  # the clocks were set back across midnight
+            span = _calendar_span(self, day + timedelta(days=1))
+        return (span,)
 
     def __eq__(self, other: object) -> bool:
         if not isinstance(other, Calendar) or type(other) is not type(self):

@@ -94,3 +94,12 @@ def test_offsets_must_be_numbers(value):
         Tumbling(60, offset_s=value)
     with pytest.raises(InvalidTopology, match="start_hour"):
         Days(start_hour=value)
+
+
+@pytest.mark.parametrize("start_hour", [0, 23.5])
+def test_a_day_contains_its_rows_when_clocks_go_back_across_midnight(start_hour):
+    days = Days("America/St_Johns", start_hour=start_hour)
+    midnight = datetime(2006, 10, 29, tzinfo=days.zone).timestamp()  # a minute later, it was 23:01
+    for time in range(int(midnight) - 7200, int(midnight) + 7200, 600):
+        [(start, end)] = days.spans(time)
+        assert start <= time < end
