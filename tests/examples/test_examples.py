@@ -28,6 +28,7 @@ LIBRARY_NEEDED |= {"embeddings", "label_messages"}  # tests/integration/test_mod
 LIBRARY_NEEDED |= {"folder_embeddings"}  # tests/models runs it
 FILES = sorted(file for file in EXAMPLES.glob("*.py") if file.stem not in SERVERS_NEEDED | LIBRARY_NEEDED)
 GIVES_UP = {"dead_letters"}
+QUICK = {"dead_letters", "word_count"}  # each run starts a process
 
 
 def example(name: str, *arguments: str) -> Topology:
@@ -44,7 +45,10 @@ def forget_imports() -> Iterator[None]:
     sys.path[:] = path
 
 
-@pytest.mark.parametrize("file", FILES, ids=lambda file: file.stem)
+@pytest.mark.parametrize(
+    "file",
+    [pytest.param(file, id=file.stem, marks=() if file.stem in QUICK else pytest.mark.slow) for file in FILES],
+)
 def test_runs_from_the_command_line(file: Path, tmp_path: Path) -> None:
     done = subprocess.run(
         [sys.executable, "-m", "rainband", "local", str(file), "--json", "--timeout", "60"],

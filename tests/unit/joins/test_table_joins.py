@@ -115,6 +115,7 @@ def test_each_order_gets_the_price_of_its_time_also_at_equal_times(seed):
     assert WRITTEN == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("old", "new", "cents"),
     [

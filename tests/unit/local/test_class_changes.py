@@ -257,6 +257,7 @@ def test_keys_that_cannot_be_loaded_can_be_skipped(cluster, deploy, place):
     assert dict(running.scan("keep")) == {(2,): {"value": 2}}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", [f"{ACCOUNT}; region: str", "class Other: pass"], ids=["a new field", "no class"])
 @pytest.mark.parametrize("place", MEMORY_MB)
 def test_the_key_of_a_long_list_that_cannot_be_loaded_is_refused_or_skipped(cluster, deploy, place, change):

@@ -78,6 +78,7 @@ def test_the_lateness_that_a_late_row_names_keeps_it(cluster):
     assert late_rows(42) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("check_values", [True, "sample"], ids=["by row", "by batch"])
 def test_the_advised_lateness_covers_rows_that_met_a_lagging_clock(check_values):
     rows = [(n, "", "", float(n - 700 * (n % 100 == 50))) for n in range(2500)]
@@ -216,6 +217,7 @@ class InOrder(careless.Ordered):
     gives_up_on = (ValueError,)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("blocking", [False, True])
 def test_a_late_letter_of_an_in_order_bolt_stays_until_it_is_replayed_out_of_order(cluster, command, blocking):
     cluster.submit(live_job(InOrder([3]), numbered(10)))
@@ -253,6 +255,7 @@ class Adding(careless.Careless, WindowedBolt):
         pass
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("window", "late"),
     [
@@ -292,6 +295,7 @@ class Periods(careless.Careless, StatefulBolt, operator=ByTenSeconds):
     lateness_s = 0
 
 
+@pytest.mark.slow
 def test_a_letter_that_an_operator_finds_late_stays(cluster):
     rows = [[n, "ann", "", at] for n, at in enumerate([0.0, 1.0, 30.0, 32.0, 35.0])]
     cluster.submit(live_job(Periods([1, 3]), rows))

@@ -252,6 +252,7 @@ class Totals(StatefulBolt):
         self.totals[tup["start"]] = self.totals.get(tup["start"], 0) + tup["count"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("spout", [Numbers, Slow])
 def test_a_spout_that_is_opens_late_goes_on_where_it_stood(spout: type[Numbers]) -> None:
     """Its worker dies while the topology is inactive, so that the next one opens it later; and that one dies, too."""

@@ -88,6 +88,7 @@ def found(now):
     return [now.health.verdict, *[finding.kind for finding in now.health.findings]]
 
 
+@pytest.mark.slow
 def test_a_dead_letter_degrades_for_a_minute_and_counts_for_ever(cluster):
     running = cluster.submit(job(Rows(range(10)), Seconds()))
     assert found(after(5, cluster)) == ["degraded", "dead_letters"]
@@ -145,6 +146,7 @@ def test_a_reason_that_is_a_question_gets_no_full_stop(cluster):
     assert after(2, cluster).health.findings[0].text == "`rows` is down: is the gateway running?"
 
 
+@pytest.mark.slow
 def test_totals_are_exact_over_kills_and_deploys(cluster):
     topology = job(Rows([0 if n % 10 == 9 else n for n in range(100)]), Seconds(), workers=2)
     cluster.submit(topology)
@@ -222,6 +224,7 @@ def test_a_slow_bolt_at_a_steady_rate_stays_degraded(cluster, spout, call_s):
     assert [verdict for verdict, _ in groupby(verdicts)] == ["healthy", "degraded"]
 
 
+@pytest.mark.slow
 def test_a_deploy_does_not_hide_the_dead_letters_of_the_last_minute(cluster):
     cluster.submit(job(Rows(range(10)), Picky()))
     assert found(after(4, cluster)) == ["degraded", "dead_letters"]

@@ -104,6 +104,7 @@ def rollback_advice(running):
     return notes, [finding.rollback_to for finding in running.statistics().health.findings if finding.rollback_to]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_state", [True, False])
 def test_only_an_error_that_began_with_the_deploy_leads_to_a_rollback(cluster, has_state):
     deploy(cluster, job(has_state=has_state))
@@ -136,6 +137,7 @@ def test_a_rollback_is_not_blamed_and_the_same_bug_is_new_again_after_it(cluster
     assert rollback_advice(deploy(cluster, job(ALWAYS)))[1] == [3]
 
 
+@pytest.mark.slow
 def test_a_rescaling_keeps_the_offer_of_a_rollback(cluster):
     deploy(cluster, job())
     running = deploy(cluster, job(ALWAYS), seconds=2)

@@ -121,6 +121,7 @@ def restart_nimbus(engine):
     engine.nimbus = NimbusCore(engine.storage, engine.storage.blobs, {}, engine.clock.now(), require_bundle=False)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_state", [False, True])
 def test_every_component_gets_more_tasks_and_the_totals_continue(cluster, has_state):
     running = start(cluster, numbers(has_state))
@@ -191,6 +192,7 @@ def test_what_cannot_be_divided_is_refused_and_continues(cluster, topology, comp
     assert_exact(running)
 
 
+@pytest.mark.slow
 def test_it_is_called_off_if_its_slots_are_taken_meanwhile(cluster):
     running = start(cluster, numbers(True))
     cluster.call(Rebalance("numbers", workers=4, parallelism={"count": 4}))

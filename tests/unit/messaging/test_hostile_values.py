@@ -111,6 +111,7 @@ print(decode_rows(bytes.fromhex(sys.argv[3])))
 """
 
 
+@pytest.mark.slow
 def test_modules_of_the_bundle_are_imported_when_needed_and_no_others(tmp_path: Path) -> None:
     (tmp_path / "events").mkdir()
     (tmp_path / "events" / "__init__.py").write_text("")

@@ -99,6 +99,7 @@ def test_after_100_bad_records_the_rest_waits_for_a_deploy_also_across_a_kill(cl
     assert sorted(kept(running)) == [(n, n) for n in range(150)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("log", ["a", "b"])
 def test_a_good_row_in_any_partition_ends_the_wait_each_time(cluster, log):
     running = started(cluster)
@@ -111,6 +112,7 @@ def test_a_good_row_in_any_partition_ends_the_wait_each_time(cluster, log):
         assert "holding its position" not in str(now.health)
 
 
+@pytest.mark.slow
 def test_a_healthy_topic_does_not_end_the_wait_of_another_one(cluster):
     SERVER.logs["other/a"] = []
     running = started(cluster)

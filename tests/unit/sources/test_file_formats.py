@@ -135,6 +135,7 @@ def test_a_row_that_is_too_large_is_not_read_into_memory(file, name, text):
     assert (rows, "topology.max.value.bytes" in why, peak < 15_000_000) == ([("1",), ("2",)], True, True)
 
 
+@pytest.mark.slow
 def test_any_text_that_csv_writes_is_read_back(file):
     random, text = Random(1), io.StringIO()
     rows = [(str(n), *["".join(random.choices('a ,;"\né\t', k=n % 40)) for _ in "ab"]) for n in range(3000)]

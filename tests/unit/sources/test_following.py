@@ -82,6 +82,7 @@ def test_half_a_line_waits_and_new_files_are_found(cluster, tmp_path):
         assert kept(running) == [("1", "t\nwo"), ("5", "6")][:rows]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_each_line_counts_once_through_rotations_and_restarts(cluster, tmp_path, seed):
     random, log = Random(seed), Log(tmp_path / "logs")

@@ -270,6 +270,7 @@ OPERATIONS = st.one_of(
 )
 
 
+@pytest.mark.slow
 @given(st.lists(OPERATIONS, max_size=30))
 def test_a_list_is_a_list_and_calls_are_transactions(operations: list[tuple[str, int]]) -> None:
     class Box:

@@ -26,6 +26,7 @@ def price(*arguments):
     raise KeyError("price")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("method", "expected"), [("min", 1.0), ("max", 5.0)])
 def test_min_and_max_skip_nan_wherever_it_comes(method, expected):
     for values in permutations([1.0, nan, 5.0]):

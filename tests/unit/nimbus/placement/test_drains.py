@@ -114,6 +114,7 @@ def drain_without_a_checkpoint(cluster):
         drain(cluster, "local-1")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "move", [drain_without_a_checkpoint, lambda on: on.topology("t").rebalance(parallelism={"count": 3})]
 )

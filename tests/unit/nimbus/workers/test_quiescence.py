@@ -94,6 +94,7 @@ class Model:
         return self.left == 0 and not any(from_spout for place in places for _, from_spout in place)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ticks", [False, True])
 @pytest.mark.parametrize("workers", [1, 2, 3])
 def test_said_when_it_is_so_and_only_then(workers: int, ticks: bool) -> None:

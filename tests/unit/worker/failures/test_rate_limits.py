@@ -194,6 +194,7 @@ def test_without_a_limit_a_service_that_refuses_every_call_is_waited_for(headers
     assert RetryLater.of(refusal(retry_after="9" * 400)).after_s > 86_400
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "has_state"), KINDS)
 def test_a_rate_holds_over_all_tasks(cluster, kind, has_state):
     def cost(given):

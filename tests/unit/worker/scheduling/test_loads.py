@@ -48,6 +48,7 @@ def after(seconds, spout, calls_s, workers, **config):
         return running.statistics()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("calls_s", "workers"), [((0.2, 0.01), 1), ((0.2, 0.01), 3), ((0.02, 0.04, 0.3), 2), ((0.02, 0.02, 0.02), 2)]
 )
