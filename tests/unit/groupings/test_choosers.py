@@ -316,6 +316,13 @@ def test_a_custom_grouping_must_choose() -> None:
         CustomGrouping().choose_tasks(ROW)
 
 
+@pytest.mark.parametrize("tasks", [2, 256, 257])
+def test_a_text_goes_to_the_owner_of_its_group(tasks):
+    chooser = fields(tasks)
+    for key in ["", "é", "a" * 40, *map(str, range(600))]:
+        assert chooser.choose((key,)) == chooser.owners[stable_hash(key) % chooser.groups]
+
+
 def test_a_key_keeps_its_task_when_the_cache_is_full():
     keys = [UUID(int=7), ("ann", date(2026, 3, 1)), ("ann", 1), ("ann", True), ("ann", None), ()]
     chooser = fields(32)
