@@ -69,9 +69,11 @@ class Program:
     first: Node
     functions: list[Any]
 
-    def only_emits_pairs(self) -> bool:
-        """Whether it only emits the first step's results, unchanged, as the two fields of the default stream."""
+    def only_passes_pairs_on(self) -> bool:
+        """Whether the first step's results go only to the default stream, unchanged as two fields, or to `final()`."""
         match self.first:
             case Node(function=None, after=[Outlet(stream="default", fields=(_, _), convert=None, aggregate=None)]):
+                return True
+            case Node(function=None, after=[Node(method="final")]):
                 return True
         return False

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from decimal import Decimal
-from typing import Any
+from typing import Any, Final
 
 from mypy_extensions import i64
 
@@ -17,8 +17,11 @@ from rainband.acker.tree import Tree
 from rainband.metrics.user import UserMetrics
 from rainband.state.rows import ABSENT
 from rainband.state.tables import FOREVER, Table, ValueTable, without_pair_mark
+from rainband.state.timers import Timers
+from rainband.state.values import same
 from rainband.sums import plus
 from rainband.topology.combining import Combiner
+from rainband.topology.finals import AT_END, FINAL
 from rainband.topology.prefetching import prefetch, prefetch_entries
 from rainband.topology.tuples import Tuple
 from rainband.worker.bolts.input_queue import TAKEN
@@ -49,30 +52,36 @@ class Merging:
         return result
 
 
-def make_totals(transaction: Transaction, instance: Any, merging: Merging, tables: dict[str, Table]) -> Totals | None:
+def make_totals(
+    transaction: Transaction, instance: Any, merging: Merging, tables: dict[str, Table], finals: Timers | None
+) -> Totals | None:
     """None unless the table simply has one value per key, and no test kit observes the bolt."""
     table = tables.get(merging.combiner.total) if merging.combiner.kind in ("count", "sum") else None
     if not isinstance(table, ValueTable) or table.shared or table.ttl_s != FOREVER or table.default is not None:
         return None
     out = transaction.emitter.default
-    if out is None or out.direct or not all(route.credited for route in out.routes):
+    if finals is None and (out is None or out.direct or not all(route.credited for route in out.routes)):
         return None
-    return Totals(transaction, instance, merging, table) if instance.emit == transaction.emitter.emit else None
+    return Totals(transaction, instance, merging, table, finals) if instance.emit == transaction.emitter.emit else None
 
 
 class Totals:
     """Adds partial results to the `table` that `Combiner.total` names, without a call or a transaction.
 
     It changes nothing before all has succeeded that can fail. Whatever is unusual is left to the bolt.
+    If only `final()` reads the totals, it emits no updates, but sets the timers `finals`: see `topology/finals.py`.
     """
 
-    def __init__(self, transaction: Transaction, instance: Any, merging: Merging, table: ValueTable) -> None:
-        self.transaction = transaction
+    def __init__(
+        self, transaction: Transaction, instance: Any, merging: Merging, table: ValueTable, finals: Timers | None
+    ) -> None:
+        self.transaction: Final = transaction
         self.instance = instance
         self.plain_emit: object = instance.emit  # a tap replaces it
         self.merging = merging
-        self.table = table
-        self.out = transaction.emitter.output("default")
+        self.table: Final = table
+        self.finals = finals
+        self.out = transaction.emitter.output("default") if finals is None else None
 
     def add_next(self, limit: i64) -> i64:
         """Add up to `limit` partial results from the task's batch. Returns how many it has added."""
@@ -108,7 +117,7 @@ class Totals:
     def add(self, tup: Tuple) -> int:
         """Returns the number of rows that the tuple stands for, or 0 if it needs a call."""
         table, out, source, values = self.table, self.out, tup._source, tup._values
-        width: i64 = out.width - 1  # of the key
+        width: i64 = 1 if out is None else out.width - 1  # of the key
         if source.number < self.merging.first_stream or len(source.fields) != width + 2:
             return 0
         key: Any = values[0] if width == 1 else values[:width]
@@ -120,10 +129,15 @@ class Totals:
         total = values[width] if row is None or row.value is ABSENT else plus(row.value, values[width])
         if type(total) is not int and type(total) is not float and type(total) is not Decimal:
             return 0
-        update: tuple[object, ...] = (key, total) if width == 1 else (*key, total)
-        anchor = tup._anchor
-        assert anchor is None or isinstance(anchor, Tree)
-        if out.routes:
+        if out is None:
+            assert self.finals is not None
+            timer: object = (key, FINAL)
+            if (row is None or not same(row.value, total)) and self.finals.rows.get(timer) is ABSENT:
+                self.finals.put(timer, AT_END)
+        elif out.routes:
+            update: tuple[object, ...] = (key, total) if width == 1 else (*key, total)
+            anchor = tup._anchor
+            assert anchor is None or isinstance(anchor, Tree)
             self.transaction.emitter.route(out, update + (time,) if out.timed else update, anchor)
         else:
             out.emitted += 1

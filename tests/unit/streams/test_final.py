@@ -10,6 +10,7 @@ from rainband.client.review import review_deploy
 from rainband.client.savepoints import Adjustments
 from rainband.sources import GeneratedSpout, KafkaSpout, PushSource
 from rainband.streams import StreamBuilder, run_stream
+from rainband.streams.aggregates import BuiltIn
 
 WORDS = ["rain", "sun", "rain"]
 ON_DISK = {"topology.state.memory.mb": 8}
@@ -57,8 +58,10 @@ def job(words, *, is_final=True, ends=True, tasks=1, config=None, after=None):
     return builder.create_topology()
 
 
-@pytest.fixture
-def cluster():
+@pytest.fixture(params=["by the bolt", "by the engine"])
+def cluster(request, monkeypatch):
+    if request.param == "by the engine":  # it adds partial results itself only if no test kit observes the bolt
+        monkeypatch.setattr("rainband.local.engine.RecordingInstruments", lambda *_: None)
     Log.batches.clear()
     with LocalCluster(virtual_clock=True, raise_errors=False) as made:
         yield made
@@ -97,6 +100,39 @@ def test_it_pre_aggregates():
     (_, partials) = job(WORDS).plan.components["count"].inputs
     assert partials.combines
     assert partials.skips_updates
+
+
+@pytest.mark.parametrize("has_other_reader", [False, True])
+def test_only_other_readers_make_the_engine_call_the_bolt(has_other_reader, monkeypatch):
+    calls, combiner = [], BuiltIn.combiner
+
+    def counting(aggregate, receive):
+        return combiner(aggregate, lambda partial: calls.append(partial) or receive(partial))
+
+    monkeypatch.setattr(BuiltIn, "combiner", counting)
+    monkeypatch.setattr("rainband.local.engine.RecordingInstruments", lambda *_: None)
+    Log.batches.clear()
+    counts = keyed(range(300)).count(updates="latest")
+    counts.final().write(Log(), name="log")
+    if has_other_reader:
+        counts.filter(lambda pair: False).print()
+    with LocalCluster(virtual_clock=True) as cluster:
+        cluster.submit(counts.builder.create_topology()).wait_drained(30)
+    assert take_logged() == [(0, 150), (1, 150)]
+    assert bool(calls) == has_other_reader
+
+
+def test_a_sum_that_has_not_changed_is_not_emitted_again(deploy):
+    def sums(*pairs):
+        builder = StreamBuilder("job")
+        rows = builder.source(Words(pairs, ends=True), name="pairs")
+        totals = rows.key_by(lambda row: row["word"][0]).sum(lambda row: row["word"][1], name="sum")
+        totals.final().write(Log(), name="log")
+        return builder.create_topology()
+
+    pairs = [("rain", 2), ("sun", 0), (1, 5)]
+    assert deploy(sums(*pairs)) == [("rain", 2), ("sun", 0), (1, 5)]
+    assert repr(deploy(sums(*pairs, ("rain", 0), ("sun", 0.0), (1.0, 1)))) == "[('sun', 0.0), (1, 6)]"
 
 
 def test_other_readers_still_get_every_update():
