@@ -77,9 +77,7 @@ class Parts:
         self.trial_left: int = TRIAL_NUMBERS if each_row and not self.counts else 0
 
     def value_of(self, element: Any) -> Any:
-        """Raises if the element is bad."""
-        if self.counts:
-            return 1
+        """What an element adds to an aggregate other than a count. Raises if the element is bad."""
         if self.is_custom:
             return self.aggregate.partial(element)
         value = self.getter.get(element)

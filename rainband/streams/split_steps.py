@@ -10,7 +10,7 @@ import inspect
 from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
-from rainband import CustomGrouping, TopologyContext, Tuple
+from rainband import CustomGrouping, TopologyContext
 from rainband.messaging.values import check_value
 from rainband.streams.bolts import PlainSteps, Steps
 from rainband.streams.elements import packed
@@ -63,12 +63,7 @@ class Processed(NamedTuple):
 
 
 class SplitSteps(PlainSteps):
-    def execute(self, tup: Tuple) -> None:
-        if type(value := tup["value"]) is Processed:
-            for stream, row in value.emits:
-                self.emit(row, stream=stream)
-        else:
-            super().execute(tup)
+    processed_type = Processed  # its chain only passes their emits on
 
 
 class Handover:

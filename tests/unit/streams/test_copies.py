@@ -1,13 +1,15 @@
-"""The compiled copy of an element is the same as that of `packed`, `unpacked` and `plain`."""
+"""The compiled shortcuts that copy an element, or make it a row, give what the general functions give."""
 
 from collections import OrderedDict
+from dataclasses import dataclass
 from datetime import UTC, datetime
 
 import pytest
 
 from rainband import Tuple
-from rainband.streams.elements import Joined, Top, Windowed, packed, plain, unpacked
-from rainband.streams.links import DEPTH_MAX, convert_parts
+from rainband.streams.elements import Joined, Top, Windowed, packed, plain, row_of, unpacked
+from rainband.streams.links import DEPTH_MAX, columns_in, convert_parts, row_in
+from rainband.streams.writing import columns_of
 
 ROW = Tuple.of([1, {"a": [2]}], ["id", "order"])
 
@@ -42,3 +44,23 @@ def test_an_element_that_contains_itself_raises():
     element.append(element)
     with pytest.raises(RecursionError):
         convert_parts(element, packed)
+
+
+@dataclass
+class Span:
+    start: int
+    end: int
+
+
+@pytest.mark.parametrize("fields", [("start", "end"), ("end",), Windowed._fields, Top._fields])
+@pytest.mark.parametrize("element", [Span(1, 2), Windowed("a", 0, 1, 2), Top([("a", 1)], 1, 2), (1, 2), [1], "a", None])
+def test_both_give_the_same_row(element, fields):
+    def outcome(function, *arguments):
+        try:
+            result = function(element, *arguments)
+        except (AttributeError, TypeError, ValueError) as error:
+            return repr(error)
+        return result if isinstance(result, dict) else list(result)
+
+    assert outcome(row_in, fields) == outcome(row_of, fields)
+    assert outcome(columns_in) == outcome(columns_of)
