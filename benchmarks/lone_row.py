@@ -119,6 +119,9 @@ class Topic:
         if self.messages:
             self.wake()
 
+    def call_soon(self, function: Callable[[], None]) -> None:
+        """Do nothing: the source only asks for messages behind open transactions, and this topic has none."""
+
     def take(self, limit: int) -> list[Message]:
         taken, self.messages = self.messages[:limit], self.messages[limit:]
         return taken
