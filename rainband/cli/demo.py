@@ -182,7 +182,7 @@ def _watch(running: Running, demo: DemoRun, counts: Path, kill: str | None, disp
             display.progress(min(statistics.acked, demo.total_lines), top)
             if demo.killed and not demo.is_whole:
                 _notice_recovery(statistics, demo, display, clock)
-            if kill and demo.kills and demo.split >= demo.kills[0] * demo.total_lines:
+            if kill and demo.kills and demo.is_whole and demo.split >= demo.kills[0] * demo.total_lines:
                 _kill(kill, statistics, demo, display, clock)
             if demo.split != last:
                 moved_at, last = clock.now(), demo.split
@@ -197,7 +197,8 @@ def _kill(component: str, statistics: Statistics, demo: DemoRun, display: Displa
     hosts = [w for w in statistics.workers if component in ("random", *user_components(w)) and w.pid not in demo.killed]
     if not hosts:
         return
-    victim = random.SystemRandom().choice(hosts)
+    # A supervisor takes a replacement that dies within seconds for a crash loop, and delays its next start.
+    victim = random.SystemRandom().choice([worker for worker in hosts if not worker.restarts] or hosts)
     with contextlib.suppress(ProcessLookupError):
         kill_process(victim.pid)
     demo.kills.pop(0)

@@ -296,7 +296,7 @@ def test_doctor_finds_this_machine_fit(tmp_path: Path) -> None:
 def test_demo_proves_itself(kill: list[str]) -> None:
     before = {process.pid for process in psutil.process_iter()}
     document: dict[str, Any] = {}
-    files = 200 if kill else 100
+    files = 500 if kill else 100
     while not document or (kill and not document["killed"]):  # all may be counted before the first kill is due
         done = rainband("demo", "--json", "--files", str(files), *kill, timeout_s=600)
         assert done.returncode == 0, done
@@ -307,6 +307,7 @@ def test_demo_proves_itself(kill: list[str]) -> None:
     assert document["workers"] == 3
     assert sum(work["share"] >= 0.01 for work in document["work"]) >= 3
     if kill:
+        assert len(document["recovered_s"]) >= len(document["killed"]) - 1  # each kill waits for the last recovery
         assert set(document["killed"]) <= {work["pid"] for work in document["work"]}
     else:
         assert document["repeated"] == document["replayed"] == 0
