@@ -159,7 +159,7 @@ def test_stacks_wait_for_a_worker_that_hangs_in_prepare() -> None:
 
 
 def test_an_answer_of_another_kind_is_an_error() -> None:
-    with pytest.raises(RainbandError, match="answered GetStatistics with Done"):
+    with pytest.raises(RainbandError, match="responded with Done, not Statistics"):
         Cluster(lambda now: Done()).running.statistics()
 
 
