@@ -22,3 +22,20 @@ by `==` have the same hash in every process, so `1`, `True`, `1.0` and `Decimal(
 keys are refused. Strings are hashed every time, because a cache that does not fit into the processor's is slower; other
 keys are cached.
 """
+
+from __future__ import annotations
+
+from rainband.groupings.choosers import Chooser, make_chooser
+from rainband.groupings.hashing import HASH_VERSION, key_group, stable_hash, task_of_group
+from rainband.groupings.specs import CustomGrouping, Grouping
+
+__all__ = [
+    "HASH_VERSION",
+    "Chooser",
+    "CustomGrouping",
+    "Grouping",
+    "key_group",
+    "make_chooser",
+    "stable_hash",
+    "task_of_group",
+]

@@ -18,6 +18,7 @@ DIRECT = "direct"
 LOCAL_OR_SHUFFLE = "local_or_shuffle"
 CUSTOM = "custom"
 
+KINDS = (SHUFFLE, FIELDS, PARTIAL_KEY, ALL, GLOBAL, NONE, DIRECT, LOCAL_OR_SHUFFLE, CUSTOM)
 SPREADING_KINDS = (SHUFFLE, NONE, LOCAL_OR_SHUFFLE)  # they avoid slow tasks, and block only if all are full
 KEYED_KINDS = (FIELDS, PARTIAL_KEY)
 
@@ -46,7 +47,7 @@ class CustomGrouping:
 
 @dataclass(frozen=True)
 class Grouping:
-    """One rule: `kind` (one of those above), `fields` for fields and partial_key, `custom` for custom.
+    """One rule: `kind` (one of KINDS), `fields` for fields and partial_key, `custom` for custom.
 
     Raises InvalidTopology if these do not fit together.
     """
@@ -56,8 +57,16 @@ class Grouping:
     custom: CustomGrouping | None = None
 
     def __post_init__(self) -> None:
+        if self.kind not in KINDS:
+            raise InvalidTopology(f"there is no grouping '{self.kind}'", f"Use one of {', '.join(KINDS)}")
+        if isinstance(self.fields, (str, bytes)):
+            raise InvalidTopology(
+                f"the fields of a grouping are a sequence of names, not {self.fields!r}", f"Write [{self.fields!r}]"
+            )
         if self.kind in KEYED_KINDS and not self.fields:
             raise InvalidTopology(f"a {self.kind} grouping needs at least one field", 'For example: ["word"]')
+        if self.kind not in KEYED_KINDS and self.fields:
+            raise InvalidTopology(f"a {self.kind} grouping does not take fields", "Use fields_grouping")
         if isinstance(self.custom, type):
             raise InvalidTopology(
                 f"the custom grouping {self.custom.__name__} is a class", f"Write {self.custom.__name__}()"

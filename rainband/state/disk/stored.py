@@ -69,7 +69,7 @@ def only_groups(block: Block, flags: bytes) -> Block:
 
 
 def group_of(key: object, groups: int) -> int:
-    """As `stable_hash(key) % groups`, but faster for most keys. Raises ValueRefused."""
+    """As `hashing.key_group`, but faster for most keys. Raises ValueRefused."""
     if type(key) is str:
         return spread_of_str(key) & (groups - 1)
     if type(key) is int and -INT_MAX <= key <= INT_MAX:

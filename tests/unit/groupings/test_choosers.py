@@ -15,12 +15,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rainband.errors import EmitRefused, ValueRefused
+from rainband.groupings import CustomGrouping, Grouping, make_chooser
 from rainband.groupings import choosers as module
-from rainband.groupings.choosers import Fields, LocalOrShuffle, PartialKey, Shuffle, make_chooser, permutation
-from rainband.groupings.hashing import stable_hash, task_of_group
-from rainband.groupings.specs import CustomGrouping, Grouping
+from rainband.groupings.choosers import Fields, LocalOrShuffle, PartialKey, Shuffle, permutation
+from rainband.groupings.hashing import key_group, stable_hash, task_of_group
+from rainband.groupings.specs import KINDS
 
-KINDS = ("shuffle", "fields", "partial_key", "all", "global", "none", "direct", "local_or_shuffle", "custom")
 counts = st.integers(1, 40)
 seeds = st.integers(0, 2**64)
 ROW = ("a",)
@@ -172,7 +172,7 @@ def test_fields_of_several_positions_is_fields_of_the_tuple(word: str, number: i
 @pytest.mark.parametrize("edge", [0, -1, 2**31, 2**53, 2**61 - 1, -(2**61 - 1), 2**63, -(2**63), 2**64])
 def test_fields_places_a_number_where_its_key_group_is(edge: int) -> None:
     for number in range(edge - 3, edge + 4):
-        group = stable_hash(number) % groups_for(1000)
+        group = key_group(number, groups_for(1000))
         assert fields(1000).choose((number,)) == task_of_group(group, 1000, groups_for(1000))
 
 
@@ -300,7 +300,10 @@ def test_groupings_are_values() -> None:
 @pytest.mark.parametrize(
     ("arguments", "why"),
     [
+        (("nearest",), "no grouping 'nearest'"),
+        (("fields", "word"), r"Write \['word'\]"),
         (("fields",), "at least one field"),
+        (("shuffle", ("word",)), "does not take fields"),
         (("custom", (), Every), r"Write Every\(\)"),
         (("custom",), "needs an instance"),
         (("all", (), Every([])), "no other kind takes one"),
@@ -328,4 +331,4 @@ def test_a_key_keeps_its_task_when_the_cache_is_full():
     chooser = fields(32)
     for key in keys:
         chooser.cache = dict.fromkeys(range(module.CACHE_ENTRIES_MAX), 0)
-        assert chooser.choose((key,)) == chooser.owners[stable_hash(key) % chooser.groups]
+        assert chooser.choose((key,)) == chooser.owners[key_group(key, chooser.groups)]

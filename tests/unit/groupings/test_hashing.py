@@ -26,6 +26,7 @@ from rainband.groupings.hashing import (
     HASH_VERSION,
     INT_MAX,
     WORD_MASK,
+    key_group,
     spread_of_common,
     spread_of_int,
     spread_of_str,
@@ -331,7 +332,7 @@ def test_version_2_gives_these_hashes_for_ever() -> None:
 SCRIPT = """
 from datetime import date, datetime, timezone
 from uuid import UUID
-from rainband.groupings.hashing import stable_hash
+from rainband.groupings import stable_hash
 FIXED = {keys!r}
 print([stable_hash(key) for key in FIXED])
 """
@@ -367,11 +368,11 @@ def test_groups_are_spread_over_all_tasks_in_even_contiguous_ranges(tasks: int, 
 def test_keys_spread_evenly_over_groups() -> None:
     counts = [0] * 64
     for number in range(6400):
-        counts[stable_hash(f"key-{number}") % 64] += 1
+        counts[key_group(f"key-{number}", 64)] += 1
     assert 60 <= min(counts) <= max(counts) <= 145
     counts = [0] * 64
     for number in range(6400):
-        counts[stable_hash(number * 64) % 64] += 1
+        counts[key_group(number * 64, 64)] += 1
     assert 60 <= min(counts) <= max(counts) <= 145
 
 
