@@ -143,8 +143,8 @@ def full() -> list[Step]:
     # With a lower priority than this, one long simulation could wait for the cores until it times out.
     computing = [
         Stage("slow tests", f"nice -n 5 {BUILT} {patient} -m 'slow and not extended' {IN_PROCESS}"),
-        Stage("uncompiled tests", f"nice -n 5 {ON_NEWEST} {patient} -m 'not slow' {IN_PROCESS}"),
         Stage("simulations", f"nice -n 5 {PLAIN} {patient} tests/simulation"),
+        Stage("uncompiled tests", f"nice -n 5 {ON_NEWEST} {patient} -m 'not slow' {IN_PROCESS}"),
         Stage("Beam", f"{BEAM} -m 'not slow' tests/beam"),
     ]
     preparing = [Stage("Beam's libraries", "make .venv/beam/made"), Stage("newest Python", "make .venv/newest/made")]
