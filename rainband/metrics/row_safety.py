@@ -43,7 +43,9 @@ def quote_error(finding: Finding, component: ComponentStatistics, error: ErrorRe
     if error is not None and not component.outage:  # the text of an outage has its error
         newest = error.error if error.component == finding.component else f"'{error.component}' raises {error.error}"
     if finding.kind == "dead_letters" and finding.rows:
-        return newest if component.kind == "spout" else component.dead_letter_error
+        # A spout gives up rows that fail in a bolt. An error of its own may be that of an outage that has ended.
+        is_from_bolt = component.kind == "spout" and error is not None and error.component != finding.component
+        return newest if is_from_bolt else component.dead_letter_error
     if finding.kind == "held_up":  # a slow call may be the reason
         return component.retry_error
     return (component.retry_error or newest) if finding.kind in {*RETRIES, "source_down"} else ""
