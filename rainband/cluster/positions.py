@@ -82,3 +82,6 @@ class MemoryPositions:
 
     def put_many(self, positions: Mapping[tuple[str, int], bytes]) -> None:
         self._positions.update(positions)
+
+    def close(self) -> None:
+        """Do nothing."""
