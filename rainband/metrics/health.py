@@ -26,6 +26,7 @@ from rainband.metrics.diagnosis import (
     sentence,
     still_loading,
 )
+from rainband.metrics.memory import of_memory, of_memory_kills
 from rainband.metrics.new_errors import Deploy
 from rainband.metrics.proofs import degraded, failing
 from rainband.metrics.proofs import rows as rows
@@ -41,7 +42,6 @@ from rainband.records.statistics import Cause, ComponentStatistics, Diagnosis, S
 CRASHES_MIN = 2  # restarts of a worker that is down again
 CRASH_LOOP = 3  # recent restarts, even if all workers run at this moment
 SOME_FAIL = 0.05  # of the tuples
-ROOM_TO_GROW = 0.5  # of the memory in use
 STOPS_ALL = {"failed", "silent", "crash_loop", "missing_workers", "stuck", "no_checkpoint"}
 FAILURES = {"tuples_fail", "trees_fail", "dead_letters"}
 FROM_ERRORS = {*FAILURES, "stuck", "source_down", "held_up"}
@@ -261,23 +261,11 @@ def of_workers(now: Statistics, lately: Lately, has_state: bool) -> Iterator[Fin
             yield found("missing_workers", text, see("stacks", now.name))
         else:
             yield found("missing_workers", f"{running}.", see_errors if is_gone or now.restarts else "")
-    if over := next((worker for worker in now.workers if worker.over_memory), None):
-        text = f"The worker on {over.host}:{over.port} was restarted, because {over.over_memory}."
-        cure = "Look for a leak, reserve more with memory_mb, or raise supervisor.worker.memory.mb."
-        yield degraded("memory_limit", text, cure)
+    yield from of_memory_kills(now.workers, has_state)
     if lately.lost:
         cure = "Give the spout position() and seek(), so that it reads them again."
         text = f"A worker died and lost {rows(lately.lost)}."
         yield Finding.of(Verdict.DEGRADED, "lost_rows", text, cure, rows=lately.lost)
-
-
-def of_memory(workers: Sequence[WorkerHeartbeat]) -> Iterator[Finding]:
-    """Hosts on which the state has little room left to grow."""
-    for host, left in sorted({worker.host: worker.memory_left_bytes for worker in workers}.items()):
-        used = sum([worker.rss_bytes for worker in workers if worker.host == host])
-        if left is not None and left < ROOM_TO_GROW * used:
-            text = f"Memory is low on {host}: workers are using {used / 1e6:,.0f} MB, with {left / 1e6:,.0f} MB left."
-            yield degraded("low_memory", text, "Set or lower topology.state.memory.mb, to keep state on disk.")
 
 
 def of_budgets(workers: Sequence[WorkerHeartbeat]) -> Iterator[Finding]:

@@ -36,6 +36,7 @@ from rainband.host.messages import (
 )
 from rainband.logs.lines import Origin, as_text, topology_in
 from rainband.metrics.causes import thinned
+from rainband.metrics.memory import describe_largest_state
 from rainband.records import heartbeats
 from rainband.records.checkpoints import CheckpointPart
 from rainband.records.heartbeats import CLEANUP_CUT_OFF, ErrorRecord, SlotProcess, WorkerHeartbeat, WorkerState
@@ -133,6 +134,7 @@ class OverMemory:
     topology: str
     reason: str
     at: float
+    largest_state: str = ""
 
 
 @dataclass(slots=True)
@@ -484,8 +486,11 @@ class SlotController:
             return
         if self.memory_limit is None:
             self.memory_limit = MemoryLimit(supervisor.memory_mb, Slot(supervisor.disk.memory.supervisor, self.port))
-        if reason := self.memory_limit.check(self.process.pid, supervisor.disk.home(topology), assignment):
-            self.over_memory = OverMemory(topology, reason, now)
+        if reason := self.memory_limit.check(self.process.pid, supervisor.disk.home(topology), assignment, now):
+            state = describe_largest_state(self.beat) if self.beat and self.beat.topology_id == topology else ""
+            if not state and self.over_memory and self.over_memory.topology == topology:  # it was still restoring
+                state = self.over_memory.largest_state
+            self.over_memory = OverMemory(topology, reason, now, state)
             self.feed(slot.WorkerStalled(self.process.pid, reason), now)
 
     # What the worker reports
@@ -579,10 +584,12 @@ class SlotController:
         state = beat.state if beat.pid == current.pid else WorkerState.CRASHED
         if loading and state is not WorkerState.RUNNING:  # its first heartbeat follows its imports
             state = WorkerState.STARTING
-        over = self.over_memory
+        over = self.over_memory if self.over_memory and self.over_memory.topology == topology else None
         return msgspec.structs.replace(
             beat, state=state, errors=tuple(self.errors_sent), restarts=current.restarts, note=current.cause,
-            blocked_by=self.blocked_by, over_memory=over.reason if over and over.topology == topology else "",
+            blocked_by=self.blocked_by, over_memory=over.reason if over else "",
+            over_memory_state=over.largest_state if over else "",
+            memory_warning=self.memory_limit.warning if self.memory_limit and state is WorkerState.RUNNING else "",
             failures=current.crashes + current.failures, row_crashes=current.row_crashes, loading=loading,
             fruitless_crashes=current.fruitless_crashes, hung_in=current.hung_in,
             follows_planned_exit=self.follows_planned_exit,

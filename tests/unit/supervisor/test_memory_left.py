@@ -2,7 +2,7 @@
 
 import pytest
 
-from rainband.metrics.health import of_memory
+from rainband.metrics.memory import of_memory
 from rainband.records.heartbeats import WorkerHeartbeat, WorkerState
 from rainband.supervisor.memory_left import left_in
 

@@ -4,6 +4,9 @@ import sys
 import pytest
 
 from kit.clusters import word_count
+from rainband.metrics.memory import of_memory, of_memory_kills
+from rainband.records.health import Verdict
+from rainband.records.heartbeats import StateSize, TaskCount, WorkerHeartbeat, WorkerState
 from rainband.records.placement import Assignment, Slot, TopologyStatus
 from rainband.supervisor import memory_limit
 
@@ -28,3 +31,35 @@ def test_child_processes_count_but_shared_pages_only_once(before, after, is_over
         assignment = Assignment("wc-1", 1, TopologyStatus.ACTIVE, (), {})
         reason = memory_limit.MemoryLimit(100, Slot("a", 6700)).check(worker.pid, tmp_path, assignment)
     assert bool(reason) is is_over
+
+
+@pytest.mark.parametrize(
+    ("mb_at", "warns"),
+    [
+        pytest.param(lambda hours: 700 + 40 * hours, False, id="below 80%"),
+        pytest.param(lambda hours: 850 + 0.2 * hours, True, id="slow growth"),
+        pytest.param(lambda hours: min(900, 1000 * hours), False, id="flat for an hour"),
+        pytest.param(lambda hours: 900 - round(hours * 3600) % 60, False, id="fluctuating"),
+        pytest.param(lambda hours: 990 if hours < 0.1 else 410 * hours, True, id="below an early peak"),
+    ],
+)
+def test_warning_needs_growth_in_the_last_hour(mb_at, warns, tmp_path, monkeypatch):
+    monkeypatch.setattr(memory_limit, "read_plan", lambda home: word_count())
+    monkeypatch.setattr(memory_limit, "measure_mb", lambda pid, exact_from_mb: mb_at(now / 3600))
+    limit = memory_limit.MemoryLimit(1000, Slot("a", 6700))
+    assignment = Assignment("wc-1", 1, TopologyStatus.ACTIVE, (), {})
+    for now in range(0, 7201, 20):
+        assert limit.check(1, tmp_path, assignment, now) == ""
+    assert bool(limit.warning) is warns
+
+
+def test_findings_name_the_largest_state_and_both_cures():
+    sizes = [("totals", 3_000_000), ("profiles", 2_000_000), ("profiles", 2_000_000)]
+    tasks = tuple(TaskCount(task, name, state=StateSize(10, size)) for task, (name, size) in enumerate(sizes))
+    worker = WorkerHeartbeat("job", 1, 1, 1, 1, WorkerState.RUNNING, tasks=tasks, memory_warning="a", over_memory="b")
+    before, after = *of_memory([worker]), *of_memory_kills([worker], has_state=True)
+    for finding in (before, after):
+        assert finding.verdict is Verdict.DEGRADED
+        assert "`profiles`: 20 key(s), 4.0 MB" in finding.cure
+        assert "ttl_s" in finding.cure
+        assert "topology.state.memory.mb" in finding.cure
