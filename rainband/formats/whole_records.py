@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Collection
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from functools import lru_cache
 from typing import Any
 
 
 class RecordRow(tuple[Any, ...]):
-    """A row with the `record` that its model validates."""
+    """A row with the `record` that its model validates, and the `original` in which no value is converted."""
 
     record: dict[Any, Any]
+    original: Mapping[Any, Any]
 
 
 def has_before_validator(model: Any) -> bool:
@@ -20,6 +21,20 @@ def has_before_validator(model: Any) -> bool:
     decorators = model.__pydantic_decorators__
     validators = [*decorators.model_validators.values(), *decorators.root_validators.values()]
     return any(validator.info.mode != "after" for validator in validators)
+
+
+def has_early_validator(notes: Iterable[Any]) -> bool:
+    """Whether the metadata of an annotation has code that gets a value before pydantic converts it."""
+    return any(type(note).__name__ in ("BeforeValidator", "WrapValidator", "PlainValidator") for note in notes)
+
+
+def ignores_own_name(model: Any, name: str) -> bool:
+    """Whether a pydantic model finds a field only inside other values, and never under a key of its own."""
+    paths = alias_paths(model.model_fields[name])
+    reads_names = model.model_config.get("populate_by_name") or model.model_config.get("validate_by_name")
+    if not paths or any(len(path) == 1 for path in paths):
+        return False
+    return not (reads_names or has_before_validator(model)) or any(path[0] == name for path in paths)
 
 
 def alias_paths(declared: Any) -> list[list[Any]]:

@@ -4,9 +4,11 @@ import csv
 import json
 from dataclasses import dataclass, make_dataclass
 from datetime import date
+from itertools import permutations
 
+import msgspec
 import pytest
-from pydantic import AliasChoices, AliasPath, BaseModel, ConfigDict, Field, PrivateAttr, model_validator
+from pydantic import AliasChoices, AliasPath, BaseModel, ConfigDict, Field, PrivateAttr, create_model, model_validator
 
 from rainband import Spout
 from rainband.formats import Csv, Decoder, Fields, Json
@@ -196,3 +198,49 @@ def test_values_are_converted_or_left_to_the_validator_but_never_guessed():
     *rows, ambiguous = decoder.decode([b"1,5;02.03.2026", b"2 euros;", b"1.234;"])
     assert rows == [(1.5, date(2026, 3, 2)), (2.0, None)]
     assert "1.234" in str(ambiguous)
+
+
+class Parcel(msgspec.Struct):
+    item: str
+    version: int = 0
+    weight_kg: int = 0
+    from_: str = ""
+    id: str | None = msgspec.field(name="user_id", default=None)
+
+
+PARCELS = [
+    ({"item": "a", "@version": "1", "_id": {"$oid": "ab"}}, Parcel("a")),
+    ({"item": "a", "version": 7, "@version": "1"}, Parcel("a", version=7)),
+    ({"item": "a", "weight_kg_%": 15, "id": "event"}, Parcel("a")),
+    ({"item": "a", "weightKg": 2, "from": "Oslo", "userId": "ann"}, Parcel("a", 0, 2, "Oslo", "ann")),
+    ({"Item": "a", "Weight (kg)": 2}, Parcel("a", weight_kg=2)),
+    ({"item": "a", "Weight (kg)": 2}, Parcel("a")),
+]
+
+
+def test_an_optional_field_takes_no_unrelated_key_whatever_came_before():
+    for sequence in permutations(PARCELS, 3):
+        decoder = Decoder(Fields(of=Parcel), Json())
+        for record, parcel in sequence:
+            assert decoder.decode([json.dumps(record).encode()]) == [msgspec.structs.astuple(parcel)]
+
+
+@pytest.mark.parametrize("is_on_spout", [True, False])
+def test_a_stream_gets_no_unrelated_key(tmp_path, is_on_spout):
+    path = write_file(tmp_path / "parcels.jsonl", [record for record, _ in PARCELS])
+    stream = StreamBuilder("parcels").source(FileSpout(path, of=Parcel if is_on_spout else None), of=Parcel)
+    assert list(run_stream(stream)) == [parcel for _, parcel in PARCELS]
+
+
+def test_other_fields_and_formats_take_keys_with_signs():
+    record = {"item": "a", "_id": 7}
+    assert decode(Sale, record) == [(7, 0)]
+    assert decode(create_model("Document", item=(str, ...), id=(int, 0)), record) == [("a", 7)]
+    assert decode(make_dataclass("Document", [("item", str, ""), ("id", int, 0)]), record) == [("a", 7)]
+    assert CsvDecoder(Csv(), "item,@version", Fields(of=Parcel), None).decode([b"a,7"]) == [("a", 7, 0, "", None)]
+
+
+def test_a_similar_unread_key_keeps_the_fast_decoder():
+    decoder = Decoder(Fields(of=Sale), Json())
+    decoder._parse_json = None
+    assert decoder.decode([b'{"id": 1, "_id": "a", "@discount_cents": 2}']) == [(1, 0)]
