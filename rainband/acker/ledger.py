@@ -91,6 +91,13 @@ class Ledger:
         roots = [root for bucket in self.buckets for root, entry in bucket.items() if int(entry.task) in spout_tasks]
         return [verdict for root in roots if (verdict := self.fail(root)) is not None]
 
+    def oldest_roots(self) -> list[int]:
+        """Return the roots that the next `rotate` would forget."""
+        return list(self.buckets[-1])
+
+    def discard(self, root: int) -> None:
+        self._forget(root)
+
     def rotate(self) -> int:
         """Forget the oldest bucket, and return how many trees were in it."""
         forgotten = len(self.buckets.pop())

@@ -38,6 +38,7 @@ if TYPE_CHECKING:
 
 INDEX_SHIFT: Final = COUNTER_BITS + INCARNATION_BITS
 ALL_ROOTS: Final = 0  # in place of a root whose timeout is restarted
+NOT_PENDING: Final = 0  # in place of the edges of an init: the spout has its verdict, so the acker may forget the root
 
 
 class RootTask:
@@ -67,6 +68,7 @@ class TreeTracker:
         self.late_reports: i64 = 0
         self.last = RootTask(-1)
         self.all_reset_at = -float("inf")
+        self.has_timeouts = True
 
     def root_task(self, root: i64) -> RootTask:
         """The task of `root`. Trees come in long runs of one task, so the last answer is kept."""
@@ -219,7 +221,10 @@ class TreeTracker:
         task = self.acker_task_of(root)
         ledger = self.ledgers.get(task)
         if ledger is not None:
-            self.deliver_verdict(ledger.init(root, edges, spout_task))
+            if edges == NOT_PENDING:
+                ledger.discard(root)
+            else:
+                self.deliver_verdict(ledger.init(root, edges, spout_task))
             return
         outbox = self.outbox_of(task)
         if outbox is not None:
@@ -298,12 +303,29 @@ class TreeTracker:
         if root == ALL_ROOTS:
             self.all_reset_at = self.run_queue.now
         spout = self.spouts.get(self.spout_task(root))
-        if spout is not None:
+        # The question of an acker task must not hide the age of a row: see `rotate_ledgers`.
+        if spout is not None and (self.has_timeouts or not self.acker_tasks):
             spout.emitter.pending.reset_timeout(root, self.run_queue.now)
         ledger = self.ledgers.get(self.acker_task_of(root))
         if ledger is not None:
             # The acker forgets old trees by itself, and would never complete this one.
             ledger.reset_timeout(root)
+        if spout is not None and self.acker_tasks and not self.has_timeouts and spout.emitter.pending.get(root) is None:
+            self.send_init(root, NOT_PENDING, spout.task)
+
+    def rotate_ledgers(self) -> int:
+        """Let the acker tasks forget their oldest trees, and return how many.
+
+        Without timeouts, nobody would replay those rows. Their timeouts are reset instead, to which a spout answers
+        NOT_PENDING if the entry only comes from late reports.
+        """
+        forgotten = 0
+        for ledger in self.ledgers.values():
+            if not self.has_timeouts:
+                for root in ledger.oldest_roots():
+                    self.reset_timeout(Tree(root))
+            forgotten += ledger.rotate()
+        return forgotten
 
     def receive_reports(self, reports: bytes) -> None:
         """Raises WireError if the last one is cut off."""
