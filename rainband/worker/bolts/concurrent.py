@@ -27,6 +27,10 @@ BLOCKING_AHEAD = 32  # single tuples that a thread has in its queue, so that it 
 BATCHES_AHEAD = 2  # for `execute_batch`: one batch runs, and a full one may wait behind it
 
 
+def are_tracked(tups: list[Tuple]) -> bool:
+    return all(isinstance(tup._anchor, Tree) for tup in tups)
+
+
 class ConcurrentProcessor(Processor):
     """Runs calls off the loop, at most `ahead` at a time.
 
@@ -59,6 +63,11 @@ class ConcurrentProcessor(Processor):
         if on_thread:
             self.ahead = BATCHES_AHEAD if has_batches else BLOCKING_AHEAD
         self.is_refused = False  # set by its thread, which then returns the calls in its queue without making them
+        self.is_cancelled = False
+
+    def cancel(self) -> None:
+        """Skip the queued calls of tracked tuples, so that `cleanup` comes in time. Nobody would replay the others."""
+        self.is_cancelled = True
 
     def note_slow_call(self, seconds: float) -> None:
         self.stats.slow_s = max(self.stats.slow_s, seconds)
@@ -177,7 +186,7 @@ class ConcurrentProcessor(Processor):
         self.runner.submit(call)
 
     def execute_on_thread(self, argument: Any) -> Any:
-        if self.is_refused:
+        if self.is_refused or (self.is_cancelled and are_tracked(argument if self.batch_size else [argument])):
             raise RetryLater.planned(0.0)
         try:
             return self.callbacks.execute(argument)

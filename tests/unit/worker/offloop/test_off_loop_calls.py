@@ -477,3 +477,47 @@ def test_message_ids_may_come_from_a_generator_as_on_the_loop():
     builder.set_spout("numbers", GeneratedIds())
     builder.set_bolt("pass", Pass()).shuffle_grouping("numbers")
     assert sorted(run_topology(builder.create_topology()).acked("numbers")) == ["a", "b"]
+
+
+class Burst(Spout):
+    """Ten rows, of which the odd ones are tracked."""
+
+    outputs = ("n",)
+
+    def next_tuple(self):
+        for number in range(10):
+            self.emit([number], message_id=number if number % 2 else None)
+        self.finish()
+
+
+class Busy(Bolt):
+    blocking = True
+    calls = ()
+
+    def execute(self, tup):
+        IN_CALL.set()
+        GO.wait()
+        self.calls += (tup["n"],)
+
+    def cleanup(self):
+        self.calls += ("cleanup",)
+
+
+def test_a_stop_skips_only_the_queued_calls_of_tracked_tuples():
+    builder = TopologyBuilder("busy")
+    builder.set_spout("burst", Burst())
+    builder.set_bolt("busy", Busy()).shuffle_grouping("burst")
+    IN_CALL.clear()
+    GO.clear()
+    bench = Threaded(builder.create_topology(), 1)
+    (worker,) = bench.alive.values()
+    try:
+        until_called(bench)
+        worker.offloop.cancel()
+    finally:
+        GO.set()
+        worker.stop(bench.clock.now())
+        GO.clear()
+        IN_CALL.clear()
+    assert bench.instances("busy")[0].calls == (0, 2, 4, 6, 8, "cleanup")
+    assert bench.total("burst", "acked") == 0
