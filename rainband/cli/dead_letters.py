@@ -15,6 +15,7 @@ from rainband.cli.failures import labelled
 from rainband.cli.output import one_line, print_json, print_note, print_text
 from rainband.errors import NeedsConsent, UsageError
 from rainband.metrics.health import lateness_setting
+from rainband.records.letters import EVICTION_ADVICE
 
 if TYPE_CHECKING:
     from rainband.client.client import Client
@@ -159,6 +160,8 @@ def lines(
     if stored.kept and not late:
         parts.append(f"once the code is fixed: rainband dead-letters {name} --replay")
     yield "; ".join(parts)
+    if stored.evicted and not late:
+        yield EVICTION_ADVICE
     for worker in stored.silent:
         yield f"{worker} is not responding, so its dead letters are missing"
 

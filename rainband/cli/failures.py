@@ -16,6 +16,7 @@ from rainband.metrics.health import lateness_advice, rows
 from rainband.metrics.retry_advice import after_error, choose_check, for_dead_letters
 from rainband.metrics.row_safety import describe_waiting
 from rainband.records.heartbeats import CLEANUP_CUT_OFF
+from rainband.records.letters import EVICTION_ADVICE
 from rainband.records.spares import NO_SPARE
 
 if TYPE_CHECKING:
@@ -89,7 +90,9 @@ def held_rows(statistics: Statistics) -> list[str]:
 
 def evictions(statistics: Statistics) -> str:
     evicted = statistics.evicted
-    return f"The store of dead letters and late rows was full, and has evicted {rows(evicted)}." if evicted else ""
+    if not evicted:
+        return ""
+    return f"The store of dead letters and late rows was full, and has evicted {rows(evicted)}. {EVICTION_ADVICE}"
 
 
 def side_notes(statistics: Statistics) -> list[str]:

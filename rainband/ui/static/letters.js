@@ -105,6 +105,8 @@ function factsOf({ letters, groups, kept, silent }, now, late, newest) {
     !groups.length && letters.length < kept
       && `The ${newest ? "newest" : "oldest"} ${number(letters.length)} are shown.`,
     now?.evicted > 0 && `The store filled up and evicted ${count(now.evicted, "row")}.`,
+    now?.evicted > 0 && !late
+      && "A stateless topology stores at most 1 MB per spout. To keep all dead letters, subscribe a bolt to the dead_letters stream.",
     silent.length > 0 && `No response from ${silent.join(", ")}.`].filter(Boolean).join(" ");
 }
 

@@ -11,6 +11,7 @@ from kit.careless import Counting, Delaying, Feed, Joining, Plain, Rows, Store, 
 from rainband import LocalCluster, Operator, Refused, StatefulBolt, TopologyBuilder, UsageError, WindowedBolt
 from rainband.cli import main, options
 from rainband.cli.dead_letters import advice_for_all, lines
+from rainband.cli.failures import evictions
 from rainband.cli.stopped_line import StoppedLine
 from rainband.client import letters
 from rainband.records.requests import Rebalance
@@ -154,6 +155,7 @@ def test_the_oldest_letters_are_evicted_and_counted(cluster):
     running = run(cluster, job(careless.Sorting(range(40)), rows, config={LIMIT: 2000}))
     found = running.dead_letters()
     assert 0 < found.evicted == 40 - found.kept
+    assert "1 MB per spout. To keep all dead letters, subscribe a bolt" in evictions(running.statistics())
     assert [letter.values["id"] for letter in found.letters] == list(range(found.evicted, 40))
     assert found.letters[-1].values["value"] == "x" * 200 + "..."
     assert "too large to store" in running.replay_dead_letters().reasons[0]
