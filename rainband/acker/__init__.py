@@ -13,6 +13,7 @@ Invariants
 - Reports may arrive in any order, even before the init. A repeated init is ignored, because its XOR would cancel out.
 - Reports for an earlier incarnation of the acker are recognised by their ids and dropped.
 - Only the spout's `PendingTrees` let trees time out (after T to 1.1T). A `Ledger` forgets them after 3T.
+  Without timeouts, it forgets only those that their spout no longer waits for.
 
 `PendingTrees` has the trees of a worker's own spouts, `Ledger` those of a separate `__acker` task. Both are used by
 worker/.
@@ -24,7 +25,7 @@ a process dies, its counter dies with it, so the XOR never becomes zero.
 By default the tracker of a root is the worker of its spout, so finishing a tree needs no extra network hop. With
 `topology.acker.executors` = n there are n separate acker tasks; 0 turns tracking off. A root id contains the spout task
 (12 bits), the incarnation of its worker (11) and a counter (40), so reports for a dead worker are recognised by
-comparing ids.
+comparing ids. The counter's highest bit asks batch steps for a small batch.
 
 Time in which the loop stood still does not count towards a timeout, and each pass reads the acks before it looks at the
 clock.

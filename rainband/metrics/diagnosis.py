@@ -50,6 +50,9 @@ CHEAP_S = 0.0002  # per call: beside a longer one, it does not matter whether th
 UNEVEN = 10  # the slowest hundredth of calls, as a multiple of the usual one: then both are shown
 UNORDERED = "If the order does not matter, pass parallelism=2, which lets it scale."
 READ_MORE = "Read more per call, or give it more tasks and workers."
+UNBLOCK = "If it waits for data there, set blocking = True, or return at once when there is no row."
+WAITING_SPOUTS = 0.3  # of a worker's time. They get about half of it while other tasks have work
+SLOW_ROW_S = 0.001  # in next_tuple: a spout that needs less for a row does not wait
 UNDIVIDED = "Its grouping or topology.max.task.parallelism rules out more tasks. Change that, or make it faster."
 
 
@@ -75,6 +78,8 @@ def diagnose(statistics: Statistics, has_budget: bool = False, terms: Terms = US
     piles_up = any(task.queued > task.concurrency + QUEUE_S * task.executed_per_s for task in beside + crowded)
     if (sink := _slow_writes(statistics, terms)) is not None:
         return sink
+    if (waiting := _waiting_spout(statistics)) is not None:
+        return waiting
     if held_back.blocked < HELD_BACK and not waits_for_turn and not piles_up:
         busiest = max(spouts.values(), key=lambda spout: (spout.holds_rows, spout.busy, spout.emitted_per_s))
         return _slow_source(busiest, _unwritten_rows(statistics, terms) or _unread_rows(spouts.values()))
@@ -125,7 +130,7 @@ def _with_crossing(diagnosis: Diagnosis, statistics: Statistics, terms: Terms) -
 def advise_on_backlog(statistics: Statistics, component: ComponentStatistics) -> str | Hint:
     """Return the next step for a component that is falling behind."""
     diagnosis = statistics.diagnosis
-    if diagnosis.cause is Cause.SLOW_SOURCE:
+    if diagnosis.cause is Cause.SLOW_SOURCE and UNBLOCK not in diagnosis.cure:
         return READ_MORE if component.kind == "spout" else "Make it faster."
     lead = "" if diagnosis.component in ("", component.component) else f"The bottleneck is `{diagnosis.component}`. "
     return diagnosis.hint or f"{lead}{diagnosis.cure}" or see("monitor", statistics.name)
@@ -204,13 +209,29 @@ def _slow_source(spout: ComponentStatistics, backlog: str | Hint = "") -> Diagno
         return Diagnosis(Cause.SLOW_SOURCE, describe_held_rows(name), component=name)
     if spout.busy >= FULL:
         text = f"The source is the limit: `{name}` spends {percent(spout.busy)} of its time in next_tuple."
-        return Diagnosis.of(Cause.SLOW_SOURCE, text, backlog or READ_MORE, name)
+        return Diagnosis.of(Cause.SLOW_SOURCE, text, backlog or f"{READ_MORE} {UNBLOCK}", name)
     idle = f"{percent(1.0 - spout.busy - spout.blocked)} of the time."
     if backlog := backlog or _unread_rows([spout]):
         text = f"The source is the limit: `{name}` has nothing to emit {idle}"
         return Diagnosis.of(Cause.SLOW_SOURCE, text, backlog, name)
     text = f"Keeping up, with spare capacity: `{name}` is waiting for new rows {idle}"
     return Diagnosis(Cause.SLOW_SOURCE, text, component=name)
+
+
+def _waiting_spout(statistics: Statistics) -> Diagnosis | None:
+    """Explain that spouts spend much of a worker's time in next_tuple, without computing."""
+    spouts = [task for task in statistics.tasks if statistics.components[task.component].kind == "spout"]
+    slow = [task for task in spouts if task.busy > SLOW_ROW_S * task.emitted_per_s]
+    for load in statistics.worker_loads:
+        tasks = [task for task in slow if (task.host, task.port) == (load.host, load.port)]
+        busy = sum(task.busy for task in tasks)
+        if min(busy, load.loop - load.cpu - load.starved) >= WAITING_SPOUTS:
+            name = max(tasks, key=lambda task: task.busy).component
+            if statistics.components[name].busy >= FULL:
+                return _slow_source(statistics.components[name])
+            text = f"`{name}` holds up its worker, which spends {percent(min(1.0, busy))} of its time in next_tuple."
+            return Diagnosis(Cause.SLOW_SOURCE, text, UNBLOCK, name)
+    return None
 
 
 def describe_held_rows(spout: str) -> str:

@@ -6,6 +6,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
+from rainband.acker.pending import SPAN_MASK
 from rainband.acker.tree import TreeGroup
 from rainband.records.placement import TopologyStatus
 from rainband.topology.components import ManualBolt
@@ -184,7 +185,7 @@ class Observer:
         """What `task` has just emitted began a tree."""
         if self.oracle.tracked:
             pending = self.spouts[task].emitter.pending
-            self.oracle.new_root(pending.prefix | pending.counter)
+            self.oracle.new_root(pending.newest.trees[pending.counter & SPAN_MASK].root)
 
     def letter_is_new(self, task: int, letter: object) -> bool:
         """A dead letter is replayed until it is acked: only its first emit buries the row."""

@@ -305,6 +305,8 @@ def emits(component: object) -> int:
 class Load:
     """A topology and what must come of it. `rows` by spout component; `ticks` by component."""
 
+    spout_kinds: tuple[type[Rows], ...] = (OwnReplay, Replayed, Sought, Sought)
+
     def __init__(self, name: str, options: Options, number: int) -> None:
         self.name = name
         self.rng = Random(f"topology {options.seed} {number}")
@@ -356,7 +358,7 @@ class Load:
         name = f"s{index}"
         total = max(1, options.roots // (options.spouts * options.topologies))
         first = (number * 10 + index) * SPOUT_ROWS
-        kind: type[Rows] = rng.choice((OwnReplay, Replayed, Sought, Sought))
+        kind: type[Rows] = rng.choice(self.spout_kinds)
         spout = kind(first, total, 1.0 / (options.rate / options.spouts))
         assert isinstance(spout, Spout)
         parallelism = rng.choice((1, 1, 2, 3))

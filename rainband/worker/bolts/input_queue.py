@@ -7,6 +7,8 @@ from typing import Final, NamedTuple
 
 from mypy_extensions import i64
 
+from rainband.acker.pending import LIMIT_BIT, WHOLE, batch_limit_of
+from rainband.acker.tree import Tree, TreeGroup, roots_behind
 from rainband.topology.tuples import Tuple
 from rainband.worker.failures.single_tries import SingleTries
 from rainband.worker.flow.task_runner import TaskRunner
@@ -16,12 +18,43 @@ from rainband.worker.rate_limits.throttle import Throttle
 TAKEN: Final = Tuple.of((), ())
 
 
+def has_batch_limit(anchor: object) -> bool:
+    if isinstance(anchor, TreeGroup):
+        return any(has_batch_limit(leaf) for leaf in anchor.leaves())
+    return isinstance(anchor, Tree) and anchor.root & LIMIT_BIT != 0
+
+
+def end_within_limits(batch: list[Tuple], start: i64, end: i64) -> i64:
+    """Return where a call must end, so that no row is among more rows than its batch limit allows."""
+    roots: set[int] = set()
+    limit: int = WHOLE
+    previous: object = None
+    for position in range(start, end):
+        anchor = batch[position]._anchor
+        if anchor is previous:
+            continue
+        previous = anchor
+        # Most batches have no limit, and their rows need not be counted.
+        if limit == WHOLE and not has_batch_limit(anchor):
+            continue
+        if limit == WHOLE and position > start:
+            return position
+        known = len(roots)
+        for root in roots_behind(anchor):
+            roots.add(root)
+            limit = min(limit, batch_limit_of(root))
+        if position > start and len(roots) > max(limit, known):
+            return position
+    return end
+
+
 class Batching(NamedTuple):
     """A call gets up to `size` tuples, and waits up to `timeout_s` for them. With `mixes_times`, of any event times."""
 
     size: int = 1
     timeout_s: float = 0.0
     mixes_times: bool = False
+    obeys_limits: bool = False  # those of replayed rows: see failures/suspects.py
 
 
 class InputQueue:
@@ -43,6 +76,8 @@ class InputQueue:
         self.since = inf
         self.dates_emits = dates_emits  # whether another bolt may see the time of what this one emits
         self.mixes_times = batching.mixes_times
+        self.obeys_limits = batching.obeys_limits
+        self.was_cut = False  # by such a limit, so the next tuples have already waited for their batch
         self.is_saturated = False  # it has passed on all the input that it may for now: see Mailbox.count_unread
 
     def size(self) -> i64:
@@ -93,6 +128,10 @@ class InputQueue:
             while same < end and batch[same].time == time:
                 same += 1
             end = same
+        if self.obeys_limits:
+            limited_end = end_within_limits(batch, start, end)
+            self.was_cut = limited_end < end
+            end = limited_end
         self.position = end
         return batch[start:end]
 
@@ -111,7 +150,8 @@ class InputQueue:
         This is for databases, where a commit of a few rows costs as much as one of many.
         """
         task, count = self.task, self.size()
-        if count < self.full_size and self.singles.left == 0 and (throttle is None or not throttle.waiting):
+        has_waited = self.singles.left > 0 or self.was_cut
+        if count < self.full_size and not has_waited and (throttle is None or not throttle.waiting):
             now = task.run_queue.now
             self.since = min(self.since, now)
             if self.timeout_s > 0.0:

@@ -55,6 +55,8 @@ class BoltElsewhere:
     def __init__(self, every_try_counts: bool) -> None:
         self.tracker = OutageTracker(every_try_counts)
         self.successes = -1
+        self.suspects = 0  # these two count rows behind a batch step, since the bolt's last success
+        self.failed_among_few = 0
 
 
 class Outages:
@@ -68,8 +70,12 @@ class Outages:
         self.every_try_counts = every_try_counts
         self.bolts: dict[int, BoltElsewhere] = {}
 
-    def failed(self, task: int, successes: int, error: str, first: bool, now: float) -> bool:
-        """Record a failed try at a bolt that had processed `successes` tuples by then. Returns whether it counts.
+    def is_out(self, task: int, now: float) -> bool:
+        out_since = self.bolts[task].tracker.out_since
+        return out_since <= now < out_since + OUTAGE_S_MAX
+
+    def observe(self, task: int, successes: int) -> BoltElsewhere:
+        """Return the failures since the last success of a bolt that has now processed `successes` tuples.
 
         If the number has changed, the bolt has succeeded in the meantime. It may also be lower than before, because a
         restarted bolt counts from zero.
@@ -77,10 +83,15 @@ class Outages:
         bolt = self.bolts.get(task)
         if bolt is None:
             bolt = self.bolts[task] = BoltElsewhere(self.every_try_counts)
-        tracker = bolt.tracker
         if successes != bolt.successes:
             bolt.successes = successes
-            tracker.succeeded()
+            bolt.suspects = bolt.failed_among_few = 0
+            bolt.tracker.succeeded()
+        return bolt
+
+    def failed(self, task: int, successes: int, error: str, first: bool, now: float) -> bool:
+        """Record a failed try at a bolt that had processed `successes` tuples by then. Returns whether it counts."""
+        tracker = self.observe(task, successes).tracker
         was_out = tracker.out_since != NEVER
         counts = tracker.failed(int(first), now)
         if not was_out and tracker.out_since != NEVER:

@@ -25,6 +25,7 @@ from rainband.messaging.values import PLAIN_TYPES, check_value
 from rainband.topology import advice
 from rainband.topology.tuples import CLOSED, Source, Tuple
 from rainband.watermarks.progress import AHEAD_MAX_S, BEGINNING, SpoutProgress
+from rainband.worker.failures.suspects import Suspects
 from rainband.worker.flow.outputs import OutputStream
 from rainband.worker.flow.run_queue import Cause
 from rainband.worker.flow.spout_turns import EmitClock, Turn, position_of_time, time_of
@@ -487,9 +488,11 @@ class SpoutEmitter(Emitter):
         by_turn: bool = False,
         acks_wait: bool = False,
         unacked: UnackedRows | None = None,
+        suspects: Suspects | None = None,
     ) -> None:
         Emitter.__init__(self, setup)
         self.pending = pending
+        self.suspects = suspects
         self.acking = acking
         self.tracks_trees = tracks_trees
         self.begun: i64 = 0
@@ -801,7 +804,10 @@ class SpoutEmitter(Emitter):
             # Without acks, a row counts as done as soon as it is emitted.
             self.acked_at_once.append(message_id)
             return None
-        root = self.pending.new_root()
+        if self.suspects is not None and self.suspects.rows:
+            root = self.pending.new_limited_root(self.suspects.choose_limit(message_id, self.run_queue.now))
+        else:
+            root = self.pending.new_root()
         tree = Tree(root, True, self.tracks_trees, message_id, self.run_queue.now)
         self.pending.add(tree)
         tree.count = 1

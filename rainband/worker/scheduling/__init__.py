@@ -2,6 +2,7 @@
 
     loop, run_ready   one pass, and the turns of the bolts in it
     quiet, garbage    when routine timers may stop, and when to search for reference cycles
+    slow_spouts       when a spout that waits in its calls yields to the other tasks
     queue_waits       keeps tuples in a moving queue from timing out
     loads, locality   which task a shuffle prefers
 

@@ -14,6 +14,7 @@ from rainband.state.values import copied
 from rainband.topology.components import ReliableSpout, can_seek, overrides
 from rainband.topology.streams import DEAD_LETTERS
 from rainband.topology.tuples import Source, Tuple
+from rainband.worker.failures.suspects import COUNTED, NARROWED, UNSHARED
 from rainband.worker.flow.emitters import NOT_GIVEN, SpoutEmitter, argument_forgotten
 from rainband.worker.flow.run_queue import Cause
 from rainband.worker.letters.letter import Letter
@@ -339,9 +340,18 @@ class ReplayingSpout:
             # A process died. The row is not to blame, so this does not count as a try.
             self.unfinished.lost(message_id, now)
             return None
-        row = self.unfinished.failed(message_id, now, self.random.random(), self.counts(message_id, why, acked, now))
+        suspects = self.emitter.suspects
+        outcome = UNSHARED if suspects is None else suspects.record_failure(message_id, why, acked, now)
+        if outcome == NARROWED:
+            # Without jitter, so that the rows of a batch return together.
+            self.unfinished.lost(message_id, now + min(self.unfinished.delay_s, self.unfinished.delay_max_s))
+            return None
+        counts = self.counts(message_id, why, acked, now) if outcome == UNSHARED else outcome == COUNTED
+        row = self.unfinished.failed(message_id, now, self.random.random(), counts)
         if row is None:
             return None
+        if suspects is not None:
+            suspects.forget([message_id])
         text = f"{'timed out' if reason else 'failed'} after {row.retries} replays"
         text += f": {why[2]}" if why[2] else ""
         letter = self.letters.give_up_failed(message_id, text, why[0])

@@ -172,15 +172,13 @@ class UnfinishedRows:
         heapq.heappush(self.retries, (now + delay, self.order, message_id))
         return None
 
-    def lost(self, message_id: object, now: float) -> None:
-        """Replay a row at once after the death of a process that had it. The row is not to blame, so the try does not
-        count.
-        """
+    def lost(self, message_id: object, due_at: float) -> None:
+        """Replay a row that was lost with a process, or has failed with its batch. The try does not count."""
         row = self.rows.get(message_id)
         if row is not None:
             row.retries -= 1
             self.order += 1
-            heapq.heappush(self.retries, (now, self.order, message_id))
+            heapq.heappush(self.retries, (due_at, self.order, message_id))
 
     def repeat(self, lost: Iterable[object], now: float) -> None:
         """Replay the rows that were lost, and those that were still waiting to be replayed, in their first order.
