@@ -1,4 +1,4 @@
-"""Adapts a savepoint to a deploy that adds `final()` to an aggregate, or removes it. Pure.
+"""Adapts a savepoint to an aggregate that gains or loses `final()`, and reports what resuming one gets wrong. Pure.
 
 Such an aggregate has a timer for each key whose final result is still to come: see `topology/finals.py`.
 """
@@ -10,7 +10,9 @@ from typing import TYPE_CHECKING, Any
 
 from rainband.checkpoints.mapping import StateMapping
 from rainband.state.keys import TIMERS, PairKey
-from rainband.topology.finals import AT_END, FINAL
+from rainband.topology.finals import AT_END, FINAL, UPDATES_ON
+from rainband.topology.plan import ComponentPlan, Plan
+from rainband.topology.streams import DEAD_LETTERS, LATE
 
 if TYPE_CHECKING:
     from rainband.checkpoints.files import SavedRows
@@ -61,3 +63,30 @@ def find_removed_finals(mapping: StateMapping) -> Iterator[str]:
                 f"'{heir.id}' no longer has final(). Its totals are kept, but one that has not been emitted yet "
                 "appears only when its key next changes. To get them all, let the input end before you deploy"
             )
+
+
+def find_resumed_finals(mapping: StateMapping) -> Iterator[tuple[str, str]]:
+    """Yield each aggregate that resumes with state or a join behind its `final()`, and a notice about that."""
+    resumed = {mapping.state(name, state)[0] for name, old in mapping.old.components.items() for state in old.states}
+    for name, aggregate in sorted(mapping.new.components.items()):
+        if FINAL not in aggregate.layout:
+            continue
+        stateful = list_stateful_readers(aggregate, mapping.new)
+        if stateful and not resumed.isdisjoint([name, *stateful]):
+            notice = (
+                f"the result of '{stateful[0]}' may be wrong, because it reads final() of '{name}' and the job resumes "
+                "from stored state. final() emits each changed key's whole total again, which later state counts as "
+                "new, and a join may use an earlier total. For the right result, run the job on its whole input "
+                "without stored state, or write it in SQL, which retracts earlier totals"
+            )
+            yield name, notice
+
+
+def list_stateful_readers(aggregate: ComponentPlan, plan: Plan) -> list[str]:
+    """Return the bolts with state that the results of an aggregate's `final()` reach. Sinks do not count."""
+    reached: set[str] = set()
+    for name, bolt in plan.components.items():
+        streams = {source.stream for source in bolt.inputs if source.component == aggregate.id} - {DEAD_LETTERS, LATE}
+        if any(UPDATES_ON + stream not in aggregate.layout for stream in streams):
+            reached |= {name, *plan.downstream(name)}
+    return sorted(name for name in reached if plan.components[name].states and plan.components[name].sink_key is None)

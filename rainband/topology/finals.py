@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from rainband.topology.plan import Plan
 
 FINAL: Final = "final"  # the method, an entry of the aggregate's layout, and the name of its timers
+UPDATES_ON: Final = "updates on "  # begins a layout entry for each stream of such an aggregate that bypasses final()
 AT_END: Final = float_info.max  # only the end of the input moves a watermark past this time
 
 

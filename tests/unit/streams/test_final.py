@@ -256,3 +256,47 @@ def test_an_endless_source_gets_one_warning(spout, is_endless):
     assert ["use a window" in warning for warning in topology.warnings] == [True] * is_endless
     if is_endless:
         assert topology.bounded().warnings == ()
+
+
+def count_again(counts, words):
+    return counts.final().key_by(len).count(name="later")
+
+
+def join_totals(counts, words):
+    return words.latest_join(counts.final().key_by(lambda pair: pair[0]), name="later")
+
+
+def count_updates(counts, words):
+    counts.final().write(Log(), name="totals")
+    return counts.key_by(len).count(name="later")
+
+
+def combine_updates(counts, words):
+    counts.final().write(Log(), name="totals")
+    return counts.key_by(len).count(name="later", updates="latest")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("continued", "expected"), [(count_again, 1), (join_totals, 1), (count_updates, 0), (combine_updates, 0)]
+)
+def test_only_a_resumed_job_with_state_behind_it_gets_a_notice(continued, expected, tmp_path):
+    builder = StreamBuilder("job")
+    words = builder.source(Words(WORDS, ends=False), name="words").key_by("word")
+    continued(words.count(name="count"), words).write(Log(), name="log")
+
+    def count_notices(running):
+        cluster.advance(3)
+        return sum("'later' may be wrong, because it reads final()" in record.error for record in running.errors())
+
+    with LocalCluster(virtual_clock=True) as cluster:
+        running = cluster.submit(builder.create_topology())
+        assert count_notices(running) == 0
+        cluster.kill_worker("count")
+        assert count_notices(running) == 0
+        running.rebalance(parallelism={"count": 2})
+        assert count_notices(running) == 0
+        running.savepoint(tmp_path / "saved")
+        assert count_notices(cluster.submit(builder.create_topology(), replace=True)) == expected
+    with LocalCluster(virtual_clock=True) as cluster:
+        assert count_notices(cluster.submit(builder.create_topology(), start_from=tmp_path / "saved")) == expected
