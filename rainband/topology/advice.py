@@ -38,10 +38,11 @@ STORM_CALLBACKS = {
 STORM_OUTPUTS = ("declareOutputFields", "declare_output_fields")
 
 
-def of_error(error: BaseException, in_copy: bool) -> str:
+def of_error(error: BaseException, in_copy: bool, component: object = None) -> str:
     """A hint for an error that Python raised in user code, or '' if its message is enough.
 
     `in_copy` says that the process runs in a copy of the code's directory, as workers on a cluster do.
+    `component` is the spout or bolt that raised it.
     """
     if isinstance(error, AttributeError) and isinstance(error.obj, Tuple):
         return of_missing_attribute(error.obj, error.name or "")
@@ -51,7 +52,7 @@ def of_error(error: BaseException, in_copy: bool) -> str:
         if error.name in ("log", "logger"):
             return "Components have no logger of their own: use logging.getLogger(__name__)"
         return next(wrong_callbacks(error.obj), "")
-    if is_about_unbound_state(error):
+    if is_about_unbound_state(error, component):
         return DECLARE_STATE
     if isinstance(error, TypeError):
         return of_type_error(error)
@@ -65,12 +66,11 @@ def of_error(error: BaseException, in_copy: bool) -> str:
     return ""
 
 
-def is_about_unbound_state(error: BaseException) -> bool:
+def is_about_unbound_state(error: BaseException, component: object) -> bool:
     """Whether a method has used a declaration of state as a value. Users may have a class called State too."""
     if not isinstance(error, TypeError | AttributeError) or not UNBOUND_STATE.search(str(error)):
         return False
-    owners = [frame.f_locals.get("self") for frame, _ in traceback.walk_tb(error.__traceback__)]
-    values = [value for owner in owners if isinstance(owner, Component) for value in vars(owner).values()]
+    values = list(vars(component).values()) if isinstance(component, Component) else []
     return any(isinstance(value, StateDeclaration) for value in values)
 
 

@@ -1,7 +1,7 @@
 """Reads the frames of other threads safely.
 
-Python 3.11 may collect garbage while it creates the object for a frame, or for its locals. A finalizer can then let
-the frame's thread run on and return from it, and the process crashes. Later versions collect only between bytecodes.
+Python 3.11 may collect garbage while it creates the object for a frame. A finalizer can then let the frame's
+thread run on and return from it, and the process crashes. Later versions collect only between bytecodes.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ _READING = threading.RLock()  # or one reader could resume the collector while a
 
 @contextmanager
 def innermost_frames() -> Iterator[dict[int, FrameType]]:
-    """Yield the innermost frame of each thread. Read `f_back` and `f_locals` only inside the `with` block."""
+    """Yield the innermost frame of each thread. Read `f_back` only inside the `with` block, and never `f_locals`."""
     with _READING:
         must_pause = sys.version_info < (3, 12) and gc.isenabled()
         if must_pause:

@@ -1,8 +1,8 @@
 """Finds out where the tasks of this process spend their time, by sampling the stacks up to 200 times a second.
 
-It runs only on request. A stack belongs to the component whose instance is the `self` of its first frame:
+It runs only on request. A stack belongs to the component whose code it enters first:
 
-    worker_process.py:313 _loop, ..., shop.py:36 execute (self = a FraudScore), shop.py:51 score
+    worker_process.py:313 _loop, ..., shop.py:36 execute (a method of FraudScore), shop.py:51 score
     ->  fraud-score: shop.py:36 execute, shop.py:51 score
 """
 
@@ -12,13 +12,14 @@ import linecache
 import sys
 import threading
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from pathlib import PurePath
 from types import FrameType
 
 from rainband.clock import Clock
 from rainband.metrics.causes import NOT_THEIRS
 from rainband.records.questions import AskProfile, Profile, ProfiledStack
+from rainband.worker.offloop.stack_owners import StackOwners
 from rainband.worker.offloop.thread_frames import innermost_frames
 
 INTERVAL_S = 0.005
@@ -33,7 +34,7 @@ ITSELF: Frame = ("", 0, "")
 
 
 class Profiler:
-    """Makes one profile at a time. `owners` maps the ids of component instances to component names."""
+    """Makes one profile at a time."""
 
     def __init__(self, clock: Clock) -> None:
         self.clock = clock
@@ -42,7 +43,7 @@ class Profiler:
         self.found: Counter[tuple[str, tuple[Frame, ...]]] = Counter()
         self.samples = 0
 
-    def begin(self, question: AskProfile, owners: Mapping[int, str]) -> None:
+    def begin(self, question: AskProfile, owners: StackOwners) -> None:
         """Sample the stacks for some seconds. Questions that arrive in the meantime get the same answer."""
         self.waiting.append(question)
         if self.thread is None:
@@ -65,7 +66,7 @@ class Profiler:
         waiting, self.waiting = self.waiting, []
         return [Profile(question.token, self.samples, stacks) for question in waiting]
 
-    def _sample(self, owners: Mapping[int, str], until: float) -> None:
+    def _sample(self, owners: StackOwners, until: float) -> None:
         pause, own = threading.Event(), threading.get_ident()
         usual_s = sys.getswitchinterval()
         # Usually a thread runs for 5 ms before it yields to another one, so most samples would miss shorter calls.
@@ -75,23 +76,33 @@ class Profiler:
             self.samples += 1
             with innermost_frames() as frames:
                 for ident, frame in frames.items():
-                    if ident != own and (stack := stack_of(frame, owners)) is not None:
+                    if ident != own and (stack := stack_of(frame, owners, ident)) is not None:
                         self.found[stack] += 1
         sys.setswitchinterval(usual_s)
 
 
-def stack_of(innermost: FrameType | None, owners: Mapping[int, str]) -> tuple[str, tuple[Frame, ...]] | None:
+def stack_of(innermost: FrameType | None, owners: StackOwners, thread: int) -> tuple[str, tuple[Frame, ...]] | None:
     """The component that runs on a thread, and its frames, starting with the callback. None if there is none."""
+    scheduled = owners.find_scheduled(thread)
     frames: list[FrameType] = []
     while innermost is not None:
         frames.append(innermost)
         innermost = innermost.f_back
     frames.reverse()
+    is_in_engine = False
     for position, frame in enumerate(frames):
-        code = frame.f_code
-        if code.co_varnames[:1] == ("self",) and (owner := owners.get(id(frame.f_locals.get("self")))) is not None:
-            return owner, shown(frames[position:])[:FRAMES_MAX]
+        file = frame.f_code.co_filename
+        tasks = owners.find_owners(frames[position:], scheduled)
+        if not tasks and is_in_engine and is_users_file(file):  # such as a partial or a callable object in a stream
+            tasks = scheduled
+        if tasks:
+            return " or ".join(sorted({task.component for task in tasks})), shown(frames[position:])[:FRAMES_MAX]
+        is_in_engine = is_in_engine or file.startswith(OWN)
     return None
+
+
+def is_users_file(file: str) -> bool:
+    return not file.startswith((OWN, "<")) and not any(part in file for part in NOT_THEIRS)
 
 
 def shown(frames: Iterable[FrameType]) -> tuple[Frame, ...]:

@@ -24,6 +24,7 @@ from rainband.worker.flow.run_queue import RunQueue
 from rainband.worker.letters.letter import Letter
 from rainband.worker.reporting.errors import TRACEBACK_MAX, ErrorReports
 from rainband.worker.reporting.mask import Mask
+from rainband.worker.tasks.local_task import LocalTask
 
 
 class UserErrors:
@@ -42,6 +43,7 @@ class UserErrors:
         self.clock = clock
         self.raise_errors = raise_errors
         self.alone = alone
+        self.tasks: dict[int, LocalTask] = {}  # set when the worker has wired them
         self.raised: BaseException | None = None
         self.failure = ""
         self.failing_tasks: set[int] = set()  # a dead letter of one of these fails the topology
@@ -101,7 +103,7 @@ class UserErrors:
         self.failure = without_surrogates(f"'{self.plan.component_of.get(task, '')}' task {task}: {reason}{trace}")
 
     def _record(self, task: int, error: BaseException, tup: Tuple | None) -> None:
-        fix = self._add_fix(error)
+        fix = self._add_fix(task, error)
         component = self.plan.component_of.get(task, "")
         hide = partial(self.mask.text, tup=tup, is_own=isinstance(error, RainbandError))
         row = self.mask.describe(tup)
@@ -113,14 +115,15 @@ class UserErrors:
         wanted = self.raise_errors or (isinstance(error, KeyboardInterrupt) and not self.alone)
         if not wanted or self.raised is not None or isinstance(error, FailTuple):
             return
-        self._add_fix(error)
+        self._add_fix(task, error)
         where = f"in component '{self.plan.component_of.get(task, '')}', task {task}"
         error.add_note(where if tup is None else f"{where}, tuple {self.mask.describe(tup)}")
         self.raised = error
 
-    def _add_fix(self, error: BaseException) -> str:
+    def _add_fix(self, task: int, error: BaseException) -> str:
         """Add what we know about the mistake to the error, for its traceback."""
-        fix = advice.of_error(error, self.alone)
+        instance = self.tasks[task].instance if task in self.tasks else None
+        fix = advice.of_error(error, self.alone, instance)
         if fix == advice.EMIT_A_LIST:  # Python's message names one of our classes, and counts `self`
             error.args = ("emit() takes one list of values, but several arguments were given",)
         if fix and fix not in getattr(error, "__notes__", ()):
