@@ -50,7 +50,6 @@ def list_requirements(
     Warnings are added to `warnings`, and printed at once, because they may explain why the topology fails to load.
     """
     from rainband.packaging.requirements import FOLDER, HASH, REQUIRE_HASHES, read_header
-    from rainband.supervisor import environments
 
     def warn(text: str) -> None:
         warnings.append(text)
@@ -72,7 +71,11 @@ def list_requirements(
     lines = listed.lines if files else read_header(script)
     if wheels and not lines and not listed.built_wheels:
         raise UsageError("--wheels was given, but the topology requires no packages", "Add --requirements FILE")
-    if lines and not (named or wheels or environments.find_uv()):
+    if not lines and not wheels:
+        return listed
+    from rainband.supervisor import environments
+
+    if not (named or wheels or environments.find_uv()):
         warn(f"the packages that {origin} lists are not installed without uv: pip install uv")
         return ListedRequirements(origin.parent)
     lines = list(dict.fromkeys(lines))  # uv rejects a second --index-url, even an equal one
@@ -154,6 +157,8 @@ def _export_if_satisfying(lock: Lock) -> str | None:
 
 def install_listed(listed: ListedRequirements) -> list[str]:
     """Pin the requirements, and make their packages importable here. Returns the pins. Raises a RainbandError."""
+    if not listed.lines and not listed.built_wheels:
+        return []
     from rainband.packaging.requirements import EXCLUDED, OVERRIDDEN, cache_folder
     from rainband.supervisor import environments
 

@@ -49,6 +49,8 @@ def print_upload_size(project: Path, report: Callable[[str], None]) -> None:
 
 def environment_warnings(read: Collection[str], supervisors: Sequence[SupervisorSummary]) -> list[str]:
     """A warning if the workers of some supervisor will lack variables that were `read` on import."""
+    if not read:
+        return []
     from rainband.supervisor.processes import environment
     from rainband.topology.secrets import ENV_PREFIX
 

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, TypeVar
 
-from rainband import InvalidTopology, Sink, Spout, Topology, Tuple, run_topology
+from rainband import InvalidTopology, Sink, Spout, Topology, Tuple
 from rainband.sources import PushSource
 from rainband.streams.elements import packed, record_of, row_of, unpacked
 from rainband.streams.frames import table_of
@@ -62,6 +62,8 @@ def run_stream(
     >>> list(run_stream(lengths)), list(run_stream(lengths, {"words": ["drizzle"]}))
     ([4], [7])
     """
+    from rainband import run_topology  # it loads Nimbus and the supervisor, which a job's own processes do not need
+
     if isinstance(stream, KeyedStream) and stream._key_by.key_from is not None:
         stream = stream.values()
     if not isinstance(stream, Stream):
