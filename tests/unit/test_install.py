@@ -109,3 +109,9 @@ def test_a_deleted_module_goes_with_its_bytecode(installer):
     installer["install_package"]()
     assert not bytecode.exists()
     assert not (installer["PACKAGE"] / "cli.py").exists()
+
+
+def test_unchanged_sources_are_not_parsed_again(installer):
+    installer["fingerprint"] = lambda *_: pytest.fail("the fingerprint was computed again")
+    installer["install_package"]()
+    assert installer["builds"] == 1

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -102,3 +103,9 @@ def test_a_traceback_shows_the_lines_of_the_user(tmp_path: Path) -> None:
     assert [line.partition("#")[2] for line in shown] == [" the call", " one too many"]
     assert "rainband/" not in done.stdout.partition("FAILURES")[2]
     assert "rainband/worker/flow/emitters.py" in run_pytest(tmp_path, "-vv", test=FAILING).stdout
+
+
+def test_pytest_does_not_rewrite_the_engine() -> None:
+    engine = [module for name, module in sys.modules.copy().items() if re.match(r"rainband\.(worker|topology)", name)]
+    assert engine
+    assert [module.__name__ for module in engine if "@pytest_ar" in vars(module)] == []
