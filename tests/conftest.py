@@ -16,7 +16,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 import rainband.build
-from kit import bench, costs, extended, leaks
+from kit import bench, costs, leaks
 from kit.settled import assert_settled
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -29,7 +29,6 @@ settings.load_profile("any machine")
 
 def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.register(costs)
-    config.pluginmanager.register(extended)
     config.pluginmanager.register(leaks)
     gc.set_threshold(10_000)  # as the command line does
 
@@ -50,6 +49,16 @@ def pytest_sessionstart(session: pytest.Session) -> None:
     }[expected]
     if wrong:
         pytest.exit(f"RAINBAND_EXPECT={expected}, but this is {pytest_report_header()}", returncode=2)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection():
+    """Nearly all that collection creates stays alive, so searching it for garbage is wasted."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.enable()
 
 
 def pytest_collection_finish() -> None:

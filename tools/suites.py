@@ -45,6 +45,10 @@ MYPY = Stage("mypy", f"{BIN}/mypy")
 KILL = "tests/integration/test_exactly_once.py::test_counts_are_exact_whatever_is_killed"
 IN_PROCESS = "tests/examples tests/unit"
 REAL_PROCESSES = "tests/faults tests/integration"
+STORES_IN_CI = (
+    "tests/stores/quick tests/stores/test_cassandra.py::test_kills_and_deploys"
+    " tests/stores/test_mongodb.py::test_each_row_once_although_workers_and_server_die"
+)
 
 BEAM = (
     f"env RAINBAND_EXPECT={expected_build()} PYTEST_DISABLE_PLUGIN_AUTOLOAD=1 PYTHONPATH=tests"
@@ -82,12 +86,6 @@ def beams_own(modules: list[str]) -> str:
     return " ".join([BEAMS_OWN, *(f"apache_beam.{name}" for name in modules)])
 
 
-def list_extended() -> str:
-    """Return the extended tests as arguments. Pytest then fails if the list names a test that no longer exists."""
-    lines = (ROOT / "tests" / "extended.txt").read_text().splitlines()
-    return shlex.join(f"tests/{line}" for line in lines if line and not line.startswith("#"))
-
-
 # CI runs these on the distribution's PostgreSQL.
 POSTGRES_TESTS = " ".join(
     [
@@ -100,16 +98,23 @@ POSTGRES_TESTS = " ".join(
 BEAMS_QUICK = [f"transforms.{name}_test" for name in ("userstate", "sideinputs", "window")]
 KUBELET_TOOLS = "kubernetes-server=1.34 kubernetes-node=1.34 kubernetes-client=1.34"
 KUBELET_TOOLS += " kubernetes-helm etcd coredns docker-compose"
-OPTIONAL = {
-    "extended": f"""{BUILT} -n {JOBS + 1} --dist loadfile -m 'not (slow and faults)' {list_extended()}
-        make .venv/beam/made; {beams_own(BEAMS_QUICK)} -k 'not with_sdf'""",
-    "stores": f"""make .venv/stores; {LONG} {BUILT} {BY_FILE} --timeout=1800 tests/stores
+ON_HADOOP = ["tests/stores/test_spark.py", "tests/stores/test_hdfs.py"]
+# What CI leaves out. Each is a job of .github/workflows/weekly.yml, and `make test-long` runs them all.
+WEEKLY = {
+    "long-unit": f"""{LONG} {BUILT} {BY_TEST} --timeout=1800 {IN_PROCESS}
+        {PLAIN} {BY_TEST} tests/unit""",
+    "long-integration": f"{LONG} {BUILT} {BY_FILE} --timeout=7200 tests/integration",
+    "long-faults": f"{LONG} {BUILT} {BY_FILE} --timeout=7200 tests/faults",
+    "long-simulations": f"{LONG} {PLAIN} {BY_TEST} --timeout=7200 tests/simulation",
+    "soaks": f"{SOAKS['recovery']} --kills 30; {SOAKS['faults']} --minutes 5",
+    "hadoop": f"make .venv/stores; {LONG} {BUILT} {BY_FILE} --timeout=1800 {' '.join(ON_HADOOP)}",
+    "stores": f"""make .venv/stores
+        {LONG} {BUILT} {BY_FILE} --timeout=1800 tests/stores {" ".join(f"--ignore={path}" for path in ON_HADOOP)}
         RAINBAND_POSTGRES_VERSION=18 {BUILT} {BY_FILE} {POSTGRES_TESTS}""",
     "models": f"make .venv/models; {BUILT} --timeout=1200 tests/models",
     "beam": f"""make .venv/beam/made; {BEAM} tests/beam
         {beams_own(BEAM_MODULES)} -p xdist.plugin -n {JOBS} --outcomes .venv/beam/outcomes.json
         {BIN}/python tests/beam/matrix.py .venv/beam/outcomes.json docs/reference/beam.md""",
-    "editor": f"{LONG} {BUILT} {BY_FILE} tests/integration/test_editor*.py",
     "kubernetes": conda_tools("kubernetes", "kubernetes-server=1.34 etcd kubernetes-helm")
     + f"{BUILT} tests/kubernetes",
     "kubelet": conda_tools("kubelet", KUBELET_TOOLS) + f"{BUILT} tests/kubelet",
@@ -118,9 +123,11 @@ OPTIONAL = {
         PATH="$PATH:$PWD/.venv/oidc/bin" {BUILT} tests/proxy""",
     "containers": conda_tools("containers", "kubernetes-helm docker-compose") + f"{BUILT} tests/containers",
 }
+OPTIONAL = {**WEEKLY, "editor": f"{LONG} {BUILT} {BY_FILE} tests/integration/test_editor*.py"}
 # `make test-long` leaves out a suite if this machine lacks the program that it needs.
 NEEDS = {
     "stores": "mvn",
+    "hadoop": "mvn",
     "models": "micromamba",
     "kubernetes": "micromamba",
     "kubelet": "micromamba",
@@ -131,21 +138,22 @@ NEEDS = {
 
 def quick() -> list[Step]:
     tests = Stage("quick tests", f"{BUILT} {BY_TEST} -m 'not slow' {KILL} tests/examples tests/unit tests/test_*.py")
-    return [[[RUFF]], [[INSTALL, tests], [MYPY]]]
+    return [[[INSTALL], [RUFF]], [[tests]]]
 
 
 def full() -> list[Step]:
     """Tests with real processes often wait, so the stages that only compute run beside them."""
-    selection = f"-m 'not extended and not (slow and faults)' --deselect {KILL} {REAL_PROCESSES} tests/stores/quick"
+    selection = f"-m 'not (slow and faults)' --deselect {KILL} {REAL_PROCESSES} {STORES_IN_CI}"
     waiting = Stage("real processes", f"{BUILT} -n {JOBS + 1} --dist loadfile {selection}")
     patient = "--timeout=2400"
     # Each is one process, because every xdist worker collects all tests again. The longest start first.
     # With a lower priority than this, one long simulation could wait for the cores until it times out.
     computing = [
-        Stage("slow tests", f"nice -n 5 {BUILT} {patient} -m 'slow and not extended' {IN_PROCESS}"),
+        Stage("slow tests", f"nice -n 5 {BUILT} {patient} -m slow {IN_PROCESS}"),
         Stage("simulations", f"nice -n 5 {PLAIN} {patient} tests/simulation"),
         Stage("uncompiled tests", f"nice -n 5 {ON_NEWEST} {patient} -m 'not slow' {IN_PROCESS}"),
         Stage("Beam", f"{BEAM} -m 'not slow' tests/beam"),
+        Stage("Beam's own tests", f"{beams_own(BEAMS_QUICK)} -k 'not with_sdf'"),
     ]
     preparing = [Stage("Beam's libraries", "make .venv/beam/made"), Stage("newest Python", "make .venv/newest/made")]
     if IN_CI or shutil.which("npx"):  # like a test without its server, it is skipped only outside CI
@@ -155,19 +163,12 @@ def full() -> list[Step]:
 
 
 def long() -> list[Step]:
-    stages = [
-        Stage("long unit tests", f"{LONG} {BUILT} {BY_TEST} --timeout=1800 tests/unit"),
-        Stage("long real processes", f"{LONG} {BUILT} {BY_FILE} --timeout=7200 {REAL_PROCESSES}"),
-        Stage("long simulations", f"{LONG} {PLAIN} --timeout=7200 tests/simulation"),
-        Stage("uncompiled tests", f"{PLAIN} {BY_TEST} tests/unit"),
-        Stage("recovery", f"{SOAKS['recovery']} --kills 30"),
-        Stage("soak", f"{SOAKS['faults']} --minutes 5"),
-    ]
-    for name in sorted(OPTIONAL.keys() - {"editor", "extended"}):  # the other stages include their tests
+    stages = []
+    for name, command in WEEKLY.items():
         if name in NEEDS and not shutil.which(NEEDS[name]):
             print(f"skipping the tests with {name}: there is no {NEEDS[name]}")
         else:
-            stages.append(Stage(name, OPTIONAL[name]))
+            stages.append(Stage(name, command))
     return [[[INSTALL]], [stages]]
 
 

@@ -5,6 +5,7 @@ on:
     branches: [main]
     tags: ["v*"]
   pull_request:
+  workflow_dispatch:
 
 permissions:
   contents: read
@@ -28,20 +29,22 @@ jobs:
       - uses: actions/setup-python@v5
         with:
           python-version: ${{ matrix.python }}
+      - uses: actions/cache@v4
+        with:
+          path: ~/.cache/uv
+          key: libraries-${{ matrix.os }}-${{ matrix.python }}-${{ hashFiles('tests/constraints.txt') }}
       - run: make test PYTHON=python
       - run: make docs PYTHON=python
         if: matrix.python == '3.11'
 
   full:
-    runs-on: ubuntu-latest
-    timeout-minutes: 90
-    strategy:
-      fail-fast: false
-      matrix:
-        command: [.ci/run, make test-deps test-with WHAT=extended]
-    # The tests install Debian's packages and create network namespaces.
-    container:
-      image: node:22-bookworm
+    uses: ./.github/workflows/with-servers.yml
+    with:
+      name: full
+      command: .ci/run
+      minutes: 90
+
+  image: node:22-bookworm
       options: --init --privileged
     steps:
       - uses: actions/checkout@v4
@@ -68,8 +71,8 @@ jobs:
         if: failure()
 
   wheels:
-    if: startsWith(github.ref, 'refs/tags/')
-    needs: test
+    if: startsWith(github.ref, 'refs/tags/') || github.event_name == 'workflow_dispatch'
+    needs: [test, full]
     runs-on: ${{ matrix.os }}
     strategy:
       matrix:
@@ -77,7 +80,8 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: pipx run --spec 'cibuildwheel>=3.1,<4' cibuildwheel --output-dir dist
-      - run: pipx run build --sdist
+      # The source archive must compile before it is uploaded.
+      - run: pipx run build --sdist && pipx run --spec dist/*.tar.gz rainband --version | grep -F '(compiled)'
         if: matrix.os == 'ubuntu-latest'
       - uses: actions/upload-artifact@v4
         with:
