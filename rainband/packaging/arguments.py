@@ -49,7 +49,8 @@ def bind_words(signature: Signature, words: Sequence[str], shown: str) -> BoundA
         parameter = unfilled[0] if unfilled[0].kind is Parameter.VAR_POSITIONAL else unfilled.pop(0)
         if name in names and parameter.name in names:
             what = f"the argument that names '{name}' is passed as text to '{parameter.name}' of {shown}"
-            log.warning("warning: %s. Give a plain value for '%s' first", what, parameter.name)
+            example = f"def topology(*, {parameter.name}: str)"
+            log.warning("warning: %s. To pass arguments by name, make them keyword-only: %s", what, example)
         value = _convert(parameter, word, shown, did_you_mean(name, names))
         if named and parameter.name in names:
             named[parameter.name] = value

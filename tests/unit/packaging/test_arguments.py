@@ -52,6 +52,7 @@ def test_words_are_bound(function, line, expected):
 def test_a_name_that_is_taken_as_text_gets_a_warning(caplog):
     assert call(text_first, "limit=3") == ("limit=3", 0)
     assert "names 'limit' is passed as text to 'query'" in caplog.text
+    assert "def topology(*, query: str)" in caplog.text
 
 
 @pytest.mark.parametrize(
