@@ -79,7 +79,7 @@ def started(
     suspect = set(lineage.suspect)
     starts_over = start is not None and EVERYTHING in start.dropped
     if start is not None and not starts_over:
-        start = replace(start, goes_back=start.goes_back or goes_back, is_final=False)
+        start = replace(start, goes_back=start.goes_back or goes_back, is_final=False, is_for_rescaling=False)
         mapping = StateMapping(start, plan)
         suspect = {mapping.component(sink) or sink for sink in lineage.suspect}
         if goes_back and not is_fresh:

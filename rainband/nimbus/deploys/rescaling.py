@@ -89,7 +89,8 @@ def with_savepoint(entry: TopologyEntry, savepoint: Checkpoint, epoch: int) -> T
     following = entry.row.successor
     assert following is not None
     assert entry.assignment is not None
-    following = structs.replace(following, row=structs.replace(following.row, start=savepoint))
+    start = structs.replace(savepoint, is_for_rescaling=True)
+    following = structs.replace(following, row=structs.replace(following.row, start=start))
     row = structs.replace(entry.row, successor=following, remaining_s=SETTLE_S)
     return replace(entry, row=row, assignment=assignments.newer(entry.assignment, epoch))
 
