@@ -8,7 +8,7 @@ from __future__ import annotations
 import inspect
 import logging
 from collections.abc import Callable, Mapping, Sequence
-from copy import copy, deepcopy
+from copy import deepcopy
 from functools import lru_cache, partial
 from typing import Any
 
@@ -17,83 +17,78 @@ from rainband.formats.plain import SCALARS
 from rainband.models import NAMED_TUPLE, PYDANTIC, TYPED_DICT, family_of, field_names, set_fields
 
 Values = dict[str, Any]
+Parts = tuple[Any, ...]
 PYDANTIC_SLOTS = ("__dict__", "__pydantic_fields_set__", "__pydantic_extra__", "__pydantic_private__")
+CHANGING_MODELS: set[type] = set()  # their code gets a copy, because other threads may read the same row
 
 
-class WorkingCopy:
-    """A copy of validated values that a model's code may change. It is reset in place, so references stay valid."""
+class Snapshot:
+    """Records what validated values hold, to undo changes in place. References to them thus stay valid.
 
-    def __init__(self, values: Values) -> None:
-        self.contents: list[tuple[Any, Any]] = []  # each copied container or model, with what it must hold
-        self.opaque: dict[int, Any] = {}  # the originals of copies that cannot be reset, by the copy's id
-        self.models: dict[int, Any] = {}  # the copies by the original's id, because a child may refer to its parent
-        self.values = self._copy_items(values)
+    `values` are those for the code of the model `kind`. Where a change could not be undone, they have a copy.
+    """
 
-    def _copy_items(self, items: Mapping[Any, Any]) -> Values:
-        return {key: item if type(item) in SCALARS else self._copy(item) for key, item in items.items()}
+    def __init__(self, kind: type, values: Values) -> None:
+        self.kind = kind
+        self.validated = deepcopy(values) if kind in CHANGING_MODELS else values
+        self.values = dict(self.validated)
+        self.saved: dict[int, tuple[Any, Callable[[Any], Parts], Parts]] = {}
+        for name, value in self.validated.items():
+            if type(value) not in SCALARS and not self._save(value):
+                self.values[name] = deepcopy(value)
 
-    def _copy(self, value: Any) -> Any:
-        kind = type(value)
-        contents: Any
-        if kind is list or kind is set:
-            contents = [item if type(item) in SCALARS else self._copy(item) for item in value]
-            duplicate = kind(contents)
-        elif kind is dict:
-            contents = self._copy_items(value)
-            duplicate = dict(contents)
-        elif id(value) in self.models:
-            return self.models[id(value)]
-        elif not isinstance(value, tuple) and (names := field_names(kind)):
-            duplicate = self.models[id(value)] = copy(value)
-            contents = self._copy_items({name: getattr(value, name) for name in names if hasattr(value, name)})
-            set_fields(duplicate, contents)
-        else:
-            duplicate = deepcopy(value)
-            self.opaque[id(duplicate)] = value
-            return duplicate
-        self.contents.append((duplicate, contents))
-        return duplicate
+    def _save(self, value: Any) -> bool:
+        """Record the parts of `value`. Returns False if it has a mutable one of an unknown type, such as an array."""
+        parts_of = _parts_getter(value.__class__)
+        if parts_of is None or id(value) in self.saved:
+            return parts_of is not None or value.__hash__ is not None
+        parts = parts_of(value)
+        self.saved[id(value)] = value, parts_of, parts
+        for part in parts:
+            if type(part) not in SCALARS and not self._save(part):
+                return False
+        return True
 
-    def is_changed(self, instance: Any) -> bool:
-        """Whether the code of `instance` has changed a value."""
-        for duplicate, contents in [*self.contents, (instance, self.values)]:
-            if type(duplicate) not in (list, set, dict):
-                duplicate = {name: getattr(duplicate, name, None) for name in contents}
-            if not are_equal(duplicate, type(duplicate)(contents)):
-                return True
-        return False
-
-    def reset(self, instance: Any) -> None:
-        """Give the `instance` that was made from the copy its validated values again."""
-        original = self.opaque.get
-        for duplicate, contents in self.contents:
-            if self.opaque and type(contents) is list:
-                contents = [original(id(item), item) for item in contents]
-            elif self.opaque:
-                contents = {key: original(id(item), item) for key, item in contents.items()}
-            if type(duplicate) is list:
-                duplicate[:] = contents
-            elif type(duplicate) in (dict, set):
-                duplicate.clear()
-                duplicate.update(contents)
-            else:
-                set_fields(duplicate, contents)
-        for name, value in self.values.items():
-            current = getattr(instance, name, None)
-            value = original(id(value), value)
-            if current is value:
+    def undo(self, instance: Any) -> bool:
+        """Give `instance` its validated values again. Returns whether its code had changed any."""
+        is_changed = False
+        for value, parts_of, parts in self.saved.values():
+            if attempt(parts.__eq__, parts_of(value)) is not True:
+                is_changed = True
+                CHANGING_MODELS.add(self.kind)
+                _set_parts(value, parts)
+        for name, value in self.validated.items():
+            if instance is None or (current := getattr(instance, name, None)) is value:
                 continue
+            is_equal = attempt(value.__eq__, current) if type(current) is type(value) else False
+            is_changed = is_changed or is_equal is False  # arrays do not tell
             if type(current) not in SCALARS:
-                if are_equal(current, value):  # such as a list that was sorted again
+                if is_equal is True:  # such as a list that was sorted again
                     continue
                 private = getattr(instance, "__pydantic_private__", None) or {}
                 private.update({key: value for key in private if private[key] is current})
             set_fields(instance, {name: value})
+        return is_changed
 
 
-def are_equal(first: Any, second: Any) -> bool:
-    """Whether two values are certainly equal. Arrays and cycles do not tell."""
-    return type(first) is type(second) and attempt(first.__eq__, second) is True
+@lru_cache(1024)
+def _parts_getter(kind: Any) -> Callable[[Any], Parts] | None:
+    if issubclass(kind, dict):
+        return lambda items: (*items, *items.values())
+    if issubclass(kind, (list, tuple, set)):
+        return tuple
+    names = field_names(kind)
+    return (lambda model: tuple([getattr(model, name, None) for name in names])) if names else None
+
+
+def _set_parts(value: Any, parts: Parts) -> None:
+    if isinstance(value, list):
+        value[:] = parts
+    elif isinstance(value, (dict, set)):
+        value.clear()
+        value.update(dict(zip(parts, parts[len(parts) // 2 :], strict=False)) if isinstance(value, dict) else parts)
+    else:
+        set_fields(value, dict(zip(field_names(type(value)), parts, strict=True)))
 
 
 def rebuild_model(kind: Any, values: Mapping[str, Any]) -> Any:
@@ -110,9 +105,12 @@ def call_model(kind: Any, parameters: Sequence[str], values: Values) -> Any:
     """Make an instance by calling its class with those `values` that are its `parameters`."""
     if SCALARS.issuperset(map(type, values.values())):
         return set_fields(kind(**{name: values[name] for name in parameters}), values)
-    working = WorkingCopy(values)
-    instance = kind(**{name: working.values[name] for name in parameters})
-    working.reset(instance)
+    snapshot = Snapshot(kind, values)
+    instance = None
+    try:
+        instance = kind(**{name: snapshot.values[name] for name in parameters})
+    finally:
+        snapshot.undo(instance)
     return instance
 
 
@@ -130,12 +128,15 @@ def pydantic_builder(kind: Any, width: int) -> Callable[[Values], Any]:
         return construct
 
     def build(values: Values) -> Any:
-        working = WorkingCopy(values)
-        instance = construct(dict(working.values)) if construct else kind.model_construct(**working.values)
-        failed = [hook for hook in hooks if isinstance(attempt(hook, instance), Exception)]
-        if kind.__private_attributes__ and (failed or working.is_changed(instance)):
+        snapshot = Snapshot(kind, values)
+        instance = None
+        try:
+            instance = construct(snapshot.values) if construct else kind.model_construct(**snapshot.values)
+            failed = [hook for hook in hooks if isinstance(attempt(hook, instance), Exception)]
+        finally:
+            is_changed = snapshot.undo(instance)
+        if kind.__private_attributes__ and (failed or is_changed):
             _warn_of_private_attributes(kind)
-        working.reset(instance)
         return instance
 
     return build

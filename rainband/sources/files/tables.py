@@ -13,7 +13,7 @@ from rainband.formats.decoding import Decoder
 from rainband.formats.fields import BadRecord, Decoded
 from rainband.formats.schemas import avro_records
 from rainband.sources.contract import Block
-from rainband.sources.files.parquet import ParquetRows, record_at
+from rainband.sources.files.parquet import ParquetRows, record_at, values_of
 from rainband.sources.files.streams import Content, Damaged, is_damage
 
 AVRO_ROWS = 1000
@@ -67,14 +67,11 @@ class TableRecords:
         return self.offset / self.rows if self.rows else self.content.file.tell() / size
 
     def _of_arrow(self, batch: Any) -> list[Decoded]:
-        fields = self.decoder.fields
         try:
-            if fields.model is None and set(fields.names) <= set(batch.schema.names):
-                return list(zip(*[batch[name].to_pylist() for name in fields.names], strict=True))
-            records = batch.to_pylist()
+            columns = dict(zip(batch.schema.names, map(values_of, batch.columns), strict=True))
         except (ArithmeticError, ValueError):  # such as a time beyond the year 9999
-            records = [record_at(batch, index) for index in range(len(batch))]
-        return self.decoder.objects(records)
+            return self.decoder.objects([record_at(batch, index) for index in range(len(batch))])
+        return self.decoder._table(columns)
 
     def _batches(self, path: str) -> Iterator[Any]:
         if isinstance(self.format, Parquet):

@@ -56,7 +56,7 @@ def test_the_fast_decoder_adopts_the_usual_spelling(monkeypatch):
     for usual in camel, snake, camel:
         decoder.decode([usual])
         with monkeypatch.context() as patch:
-            patch.setattr(decoder, "_parse_json", None)
+            patch.setattr(decoder, "_parse_all", None)
             assert decoder.decode([usual, b'{"id": 2}']) == [(1, 30), (2, 0)]
         assert decoder.decode([camel, snake, both, usual, usual]) == [(1, 30)] * 5
 
@@ -65,7 +65,7 @@ def test_fields_with_similar_names_keep_the_fast_decoder():
     decoder = Decoder(
         Fields(of=make_dataclass("Document", [("id", int, 0), ("_id", str), ("n", int, 0)], kw_only=True)), Json()
     )
-    decoder._parse_json = None
+    decoder._parse_all = None
     assert decoder.decode([b'{"_id": "a", "id": 1}', b'{"_id": "b", "note": 2}']) == [(1, "a", 0), (0, "b", 0)]
 
 
@@ -242,5 +242,5 @@ def test_other_fields_and_formats_take_keys_with_signs():
 
 def test_a_similar_unread_key_keeps_the_fast_decoder():
     decoder = Decoder(Fields(of=Sale), Json())
-    decoder._parse_json = None
+    decoder._parse_all = None
     assert decoder.decode([b'{"id": 1, "_id": "a", "@discount_cents": 2}']) == [(1, 0)]

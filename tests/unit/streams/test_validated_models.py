@@ -2,6 +2,7 @@
 
 import json
 import random
+from collections import deque
 from copy import deepcopy
 from dataclasses import dataclass
 from datetime import date
@@ -131,6 +132,24 @@ def test_repeatable_code_gives_no_warning(caplog):
     stream = StreamBuilder("fees").source([{"fees": [2, 1]}], of=Sorted)
     assert list(run_stream(stream.map(lambda row: (row.fees, row._views[0] is row.fees)))) == [([1, 2], True)]
     assert "private attributes" not in caplog.text
+
+
+class Containers(BaseModel):
+    counts: dict[str, list[int]]
+    sizes: set[int]
+    recent: deque[int]
+
+    def model_post_init(self, context):
+        self.counts["a"].append(1)
+        self.counts[str(len(self.counts))] = []
+        self.sizes.add(len(self.sizes))
+        self.recent.append(1)
+
+
+def test_every_kind_of_container_changes_once():
+    validated = Containers(counts={"a": []}, sizes=set(), recent=[])
+    expected = deepcopy(validated)
+    assert rebuild_model(Containers, dict(validated)) == validated == expected
 
 
 @dataclass
