@@ -6,6 +6,7 @@ import math
 from collections import deque
 from collections.abc import Callable, Iterator
 from functools import partial
+from itertools import compress, repeat
 from typing import Any, Final
 
 from mypy_extensions import i64
@@ -28,8 +29,8 @@ STRIDE: Final = 104_729  # a prime, so that samples come from everywhere
 class CachedRows(Rows):
     """A row is *clean* if its mark is at most `stored_mark`: the database has it as it is, so it may be evicted.
 
-    A clean row without a value remembers that the database has none. `clean` has the rows of each mark, oldest first,
-    so those that have not changed for the longest time go first. Rows that have got another mark since do not count.
+    A clean row without a value remembers that the database has none. `clean` has the oldest rows first, so those that
+    have not changed for the longest time go first. An entry counts only while its row has the mark in `clean_marks`.
     """
 
     def __init__(self, part: SavedPart, stored: StoredTable, ids: RowIds, is_dated: bool, next_rows: NextRows) -> None:
@@ -43,8 +44,9 @@ class CachedRows(Rows):
         self.stored_mark: i64 = 0
         self.storing: list[Row] = []  # confirmed, and on their way to the database
         self.storing_mark: i64 = 0
-        self.newest: deque[Row] = deque()
-        self.clean: dict[int, deque[Row]] = {0: self.newest}
+        self.clean: deque[Row] = deque()
+        self.clean_marks: deque[int] = deque()
+        self.shared_mark: Any = 0  # `stored_mark` as one object, or compiled code would allocate one for each row
         self.row_bytes = float(ROW_BYTES)
         self.page_rows = 1  # how many to read at once
         self.samples = 0
@@ -100,7 +102,8 @@ class CachedRows(Rows):
 
     def add_clean(self, key: object) -> Row:
         row = self.by_key[key] = Row(key, self.stored_mark)
-        self.newest.append(row)
+        self.clean.append(row)
+        self.clean_marks.append(self.shared_mark)
         return row
 
     def add(self, key: object) -> Row:
@@ -145,10 +148,13 @@ class CachedRows(Rows):
         """The database has the confirmed checkpoint now."""
         self.stored_mark = self.storing_mark
         self.ahead.forget()
-        if sum([len(rows) for rows in self.clean.values()]) > 2 * len(self.by_key):
-            self.clean = {mark: deque([row for row in rows if row.mark == mark]) for mark, rows in self.clean.items()}
-        self.clean = {mark: rows for mark, rows in self.clean.items() if rows}
-        self.newest = self.clean[self.stored_mark] = deque(self.storing)
+        if len(self.clean) > 2 * len(self.by_key):
+            are_current = [row.mark == mark for row, mark in zip(self.clean, self.clean_marks, strict=True)]
+            self.clean = deque(compress(self.clean, are_current))
+            self.clean_marks = deque(compress(self.clean_marks, are_current))
+        self.shared_mark = self.stored_mark
+        self.clean.extend(self.storing)
+        self.clean_marks.extend(repeat(self.shared_mark, len(self.storing)))
         self.storing = []
 
     # Memory
@@ -170,8 +176,8 @@ class CachedRows(Rows):
                 del self.large_rows[row]
         if self.changed:
             self.sample(self.changed[self.samples * STRIDE % len(self.changed)], large_bytes)
-        if self.newest:
-            self.sample(self.newest[-1 - self.samples * STRIDE % min(NEAR_END, len(self.newest))], large_bytes)
+        if self.clean:
+            self.sample(self.clean[-1 - self.samples * STRIDE % min(NEAR_END, len(self.clean))], large_bytes)
 
     def sample(self, row: Row, large_bytes: float) -> None:
         self.samples += 1
@@ -201,14 +207,11 @@ class CachedRows(Rows):
         self.unevicted = count if self.is_pinned else 0
         if self.is_pinned:
             return
-        for mark, rows in self.clean.items():
-            while rows and count > 0:
-                row = rows.popleft()
-                if row.mark == mark:
-                    count -= 1
-                    del self.by_key[row.key]
-                    if row.value is not ABSENT:
-                        self.has_all = False
-                        self.part.evicted(row)
-            if count <= 0:
-                return
+        while self.clean and count > 0:
+            row = self.clean.popleft()
+            if row.mark == self.clean_marks.popleft():
+                count -= 1
+                del self.by_key[row.key]
+                if row.value is not ABSENT:
+                    self.has_all = False
+                    self.part.evicted(row)
