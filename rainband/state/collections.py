@@ -269,7 +269,7 @@ class MapTable(Table):
         times = None if self.ttl_s == FOREVER else self.times.get(key)
         if not times:
             return 0
-        now, ttl_s = self.call.ttl_time(), self.ttl_s
+        now, ttl_s = self.call.read_time(), self.ttl_s
         if len(times) < SORTED_FROM:
             return len([time for time in times.values() if now - time >= ttl_s])
         ordered = self.sorted_times.get(key)
@@ -302,20 +302,21 @@ class MapTable(Table):
         assert isinstance(saved[1], tuple)
         entries, times = saved[1]
         self.rows.put(row, entries)
-        if self.ttl_s != FOREVER and not times:
-            self.times[row.key] = dict.fromkeys(entries, FOREVER)
-            self.undated.extend([(row.key, name) for name in entries])
-            return
-        if times:
-            self.times[row.key] = times
-            self.changes.extend([(time, (row.key, key)) for key, time in times.items()])
+        if self.ttl_s != FOREVER:
+            self.restore_times(row.key, entries, times)
+            for name, time in self.times[row.key].items():
+                self.restore_change(time, (row.key, name))
+
+    def restore_times(self, key: object, entries: dict[Any, Any], times: dict[Any, float]) -> None:
+        """Entries that were written without `ttl_s` have no time yet."""
+        self.times[key] = times if len(times) == len(entries) else {name: times.get(name, FOREVER) for name in entries}
 
     def adopt(self, row: Row, saved: Saved) -> None:
         assert isinstance(saved[1], tuple)
         entries, times = saved[1]
         row.value = entries
         if self.ttl_s != FOREVER:
-            self.times[row.key] = times or dict.fromkeys(entries, FOREVER)
+            self.restore_times(row.key, entries, times)
 
     def evicted(self, row: Row) -> None:
         self.drop_times(row)
@@ -333,7 +334,7 @@ class MapTable(Table):
         for name, time in list(times.items()):
             if time == FOREVER:
                 self.rows.will_change(row)
-                self.set_time(row.key, times, name, self.expiry_clock)
+                self.set_time(row.key, times, name, self.now)
             elif self.expiry_clock - time >= 2.0 * self.ttl_s:
                 self.expired((row.key, name))
 
@@ -381,6 +382,7 @@ class MapTable(Table):
         assert isinstance(place, tuple)
         times = self.times.get(place[0], {})
         if times.get(place[1]) == FOREVER:
+            self.rows.will_change(self.rows.row(place[0]))
             self.set_time(place[0], times, place[1], time)
             self.changes.append((time, place))
 

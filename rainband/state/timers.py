@@ -238,6 +238,7 @@ class OtherTimers(Timers):
         self.part = part
         self.callback = callback
         self.clock = -FOREVER
+        self.drained_at = -FOREVER  # the task's time when none was last due. One set in the past is due from then
 
     def write(self, key: object, name: object, at: float | None) -> None:
         """Set a timer as part of the current call. None cancels it."""

@@ -111,9 +111,8 @@ class WallClock:
         if time.input_watermark == END:
             if component in self.watermarks and bolt.sides is not None:
                 time.after_end = max(time.after_end, self.wanted)
-            if bolt.state.has_ttl and bolt.task.idle and self.covers(component):
-                for table in bolt.state.tables.values():
-                    table.expire(self.wiring.wall())
+            if bolt.state.has_ttl and self.covers(component):
+                time.expiry.watermark = self.wiring.wall()
         elif bolt.state.has_ttl and component in self.untimed:
             time.follow_own_clock(self.wiring.wall() // 1.0)
 

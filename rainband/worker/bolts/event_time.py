@@ -17,9 +17,10 @@ from math import nextafter
 from rainband.acker.tree import Tree, TreeGroup, anchor_of_all
 from rainband.checkpoints.files import WATERMARK, encode_record
 from rainband.checkpoints.snapshot import Snapshot
-from rainband.state.timers import Timers, items_below
+from rainband.state.timers import OtherTimers, Timers, items_below
 from rainband.topology.tuples import Tuple
 from rainband.watermarks.progress import BEGINNING, END
+from rainband.worker.bolts.expiry import StateExpiry
 from rainband.worker.bolts.keyed_state import KeyedState
 from rainband.worker.bolts.task import BoltTask
 from rainband.worker.bolts.waiting_records import WaitingRecords
@@ -37,10 +38,16 @@ class FiredTimer:
         self.timers = timers
         self.at = at
         self.time = at
+        self.due_at = END  # see `Call.due_at`
         self.number = number
         self.key = key
         self.name = name
         self.tree = tree
+
+    def keep_due_time(self) -> None:
+        """Let the timer that takes its place count as due since the same time."""
+        if isinstance(self.timers, OtherTimers):
+            self.timers.drained_at = min(self.timers.drained_at, self.due_at)
 
 
 class EventTime:
@@ -56,6 +63,7 @@ class EventTime:
         self.task = task
         self.state = state
         self.retries = retries
+        self.expiry = StateExpiry(task, state, retries)
         self.timers = state.timers
         self.holds: Timers = state.waits.holds
         self.timer_trees = timer_trees
@@ -126,10 +134,17 @@ class EventTime:
         if self.has_open_call:
             return
         self.processed_watermark = self.input_watermark
-        # State must not expire before the work that was due has used it. At END the last timers may set others.
-        if self.input_watermark != END and self.retries.is_empty and not self.task.has_unfinished_calls:
-            for table in self.state.tables.values():
-                table.expire(self.input_watermark)
+        if self.state.has_ttl and self.input_watermark != END:  # at END, the last timers may set others
+            self.expiry.watermark = self.input_watermark
+            self.expire_state()
+
+    def expire_state(self) -> None:
+        if self.expiry.clock < self.expiry.watermark and not self.has_open_call and not self.awaits_sides:
+            self.expiry.advance(self.next_work_at())
+
+    def next_work_at(self) -> float:
+        """The time of the first timer or tuple that waits for the watermark."""
+        return min(self.timers.next_at(), self.ordered[0][0] if self.ordered else END)
 
     def output_watermark(self) -> float:
         """The time to report downstream. Holds do not count once nothing is left that could release them."""
@@ -178,12 +193,13 @@ class EventTime:
 
     def restore(self, watermark: float) -> None:
         self.input_watermark = self.given_watermark = self.processed_watermark = self.state.scope.clock = watermark
+        self.expiry.restore(watermark)
 
     def resume(self) -> None:
         """Continue with the work that was due at the checkpoint. Until it is done, the components downstream wait."""
         if self.has_due:
             # The watermark from the checkpoint is later than this work, whose emits would be late if it was reported.
-            self.processed_watermark = min(self.timers.next_at(), self.ordered[0][0] if self.ordered else END)
+            self.processed_watermark = self.next_work_at()
             self.task.run_queue.mark_ready(self.task)
 
     def put_in_order(self, tup: Tuple) -> None:

@@ -21,7 +21,7 @@ from rainband.state.drafts import Draft, Drafts, make_drafts
 from rainband.state.rows import ABSENT
 from rainband.state.tables import Key
 from rainband.topology.tuples import Tuple
-from rainband.watermarks.progress import BEGINNING, END
+from rainband.watermarks.progress import END
 from rainband.worker.bolts.event_time import FiredTimer
 from rainband.worker.bolts.key_queues import KeyQueues
 from rainband.worker.bolts.keys import BROADCAST
@@ -37,7 +37,6 @@ from rainband.worker.offloop.emits import DelayedEmit
 if TYPE_CHECKING:
     from rainband.worker.bolts.transactional import TransactionProcessor
 
-EXPIRY_S = 0.25  # between two searches for expired state, each of which looks at all unfinished work
 READERS = ("watermark_of", "has_caught_up", "real_time")  # the timer methods that change nothing
 
 
@@ -61,7 +60,6 @@ class KeyedCalls(StatefulCalls):
         self.drafts = make_drafts(processor.state.tables, processor.emitter.setup.clock)
         self.shared_drafts = {name: drafts for name, drafts in self.drafts.items() if drafts.is_shared}
         self.key_reader = Key(self.call, list(processor.state.tables.values()))
-        self.expire_at = BEGINNING
 
     # What the bolt uses during a call
 
@@ -157,7 +155,6 @@ class KeyedCalls(StatefulCalls):
                 self.start(work, key, None)
             elif (room := self.room_for_new_work()) <= 0 or not processor.run_next(min(slots, room)):
                 break
-        self.expire_state()
         return task.stats.other_work - other_work
 
     def end_turn(self) -> None:
@@ -204,6 +201,8 @@ class KeyedCalls(StatefulCalls):
     def take_draft(self, call: KeyedCall) -> None:
         has_key = call.key is not NO_KEY and call.key is not BROADCAST
         self.call.begin(call.key if has_key else ABSENT, call.work.time)
+        if isinstance(call.work, FiredTimer):
+            self.call.due_at = call.work.due_at
         originals = {}
         for name, drafts in (self.drafts if has_key else self.shared_drafts).items():
             originals[name] = drafts.take_original()
@@ -211,19 +210,6 @@ class KeyedCalls(StatefulCalls):
         if has_key:
             call.shown_key = self.key_reader.__get__(self, KeyedCalls)
         self.call.rollback()
-
-    def expire_state(self) -> None:
-        """Delete expired state, unless unfinished work may see it. A busy task always has some unfinished work."""
-        processor, now = self.processor, self.task.run_queue.now
-        if now < self.expire_at or not processor.state.has_ttl:
-            return
-        self.expire_at = now + EXPIRY_S
-        works: list[Any] = [call.work for call in self.calls.open if isinstance(call, KeyedCall)]
-        works += self.queues.works() + processor.retry_queue.all_work()
-        clock = min([processor.time.processed_watermark, *[work.time for work in works]])
-        if BEGINNING < clock < END:
-            for table in processor.state.tables.values():
-                table.expire(clock)
 
     # Committing calls
 

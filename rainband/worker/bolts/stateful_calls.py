@@ -72,6 +72,7 @@ class StatefulCalls:
         for work in works:
             if isinstance(work, FiredTimer):
                 work.timers.put_back(work.key, work.name, work.number)
+                work.keep_due_time()
                 trees.append(work.tree)
             elif isinstance(work, Tuple) and time.in_order and not (sides and sides.is_side(work)):
                 time.put_in_order(work)
