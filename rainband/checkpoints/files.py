@@ -26,6 +26,7 @@ from rainband.checkpoints.storage import Listing
 from rainband.messaging.columns import has_only_types
 from rainband.state.disk.stored import GROUP_SHIFT, Block, decode_rows, rows_in
 from rainband.state.inputs import unpacked_inputs
+from rainband.state.packed_lists import pack_list
 from rainband.state.pickles import Reducers, dumps
 from rainband.state.rows import rows_of
 
@@ -101,8 +102,15 @@ def packed(record: SavedColumns) -> SavedColumns | tuple[int, str, bytes]:
 def encode_record(record: SavedRows | SavedColumns, reducers: Reducers | None = None) -> bytes:
     """The bytes of a record. Raises whatever pickle raises for a value that cannot be pickled."""
     if len(record) == 3:
-        return framed(dumps(record, reducers))
+        return framed(dumps((*record[:2], pack_inputs(record[1], record[2])), reducers))
     return framed(headed(COLUMNS, record[0], record[1], 0, 0) + dumps(packed(record), reducers))
+
+
+def pack_inputs(part: str, rows: list[Any]) -> object:
+    """The rows of a record, with any saved tuples in the form that is pickled fastest."""
+    if part == SINK:
+        return [(number, name, pack_list(inputs)) for number, name, inputs in rows]
+    return pack_list(rows) if part in (INPUTS, ORDERED) else rows
 
 
 def encode_block(task: int, table: str, block: Block) -> bytes:
