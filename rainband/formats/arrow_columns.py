@@ -7,17 +7,16 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
-from operator import attrgetter
 from typing import Any, get_args
 from uuid import UUID
 
 import msgspec
 import pyarrow as arrow
 
-from rainband.formats.exactness import WRITTEN_AS_TEXT, single_of
+from rainband.formats.exactness import WRITTEN_AS_TEXT, have_digits, single_of
 from rainband.formats.fields import without_none
 from rainband.formats.json_writing import text_of
-from rainband.formats.plain import EPOCH, Columns, NanoTime, moment_of, plain, plain_type, types_of
+from rainband.formats.plain import EPOCH, Columns, NanoTime, have_usual_offsets, moment_of, plain, plain_type, types_of
 
 MISFITS = (ValueError, TypeError, ArithmeticError, arrow.ArrowNotImplementedError)
 JSON_TEXT = arrow.large_string()  # for lists and dicts whose items have no common type
@@ -40,6 +39,7 @@ SAFE: dict[type, tuple[Any, ...]] = {
     str: TEXTS,
     bytes: (arrow.binary(), arrow.large_binary()),
 }
+DECIMAL_TEXT_MAX = 38  # a longer one could overflow while Arrow parses it
 LISTS = {int: list[int | None], str: list[str | None]}
 NANOSECONDS = {"s": 10**9, "ms": 10**6, "us": 1000, "ns": 1}
 
@@ -55,13 +55,16 @@ class ColumnTypes:
             for note in get_args(without_none(annotation)[0])
             if isinstance(note, arrow.DataType)
         }
+        self.arrays: dict[str, tuple[list[Any], Any]] = {}  # each column of `choose` and its array, for `table`
 
     def choose(self, columns: Columns) -> None:
         """Give each column the first type that holds all its values, or else the one that holds most."""
+        self.arrays = {}
         for name, values in columns.items():
             tried = []
             for choice in self._choices(name, values):
-                if self._fits(name, values, choice):
+                with contextlib.suppress(ValueError):
+                    self.arrays[name] = values, self._array(name, values, choice)
                     break
                 tried.append(choice)
             else:
@@ -70,7 +73,11 @@ class ColumnTypes:
 
     def table(self, columns: Columns) -> Any:
         """A table with the chosen types. Raises ValueError if a value does not fit."""
-        return arrow.table({name: self._array(name, values, self.types[name]) for name, values in columns.items()})
+        arrays = {}
+        for name, values in columns.items():
+            chosen_for, array = self.arrays.pop(name, (None, None))
+            arrays[name] = array if chosen_for is values else self._array(name, values, self.types[name])
+        return arrow.table(arrays)
 
     def _choices(self, name: str, values: list[Any]) -> Iterator[Any]:
         if name in self.types:
@@ -78,6 +85,8 @@ class ColumnTypes:
         if self.stated.get(name) in CHOICES:
             yield from CHOICES[self.stated[name]]
             return
+        if len(types := types_of(values)) == 1:
+            yield from CHOICES.get(types.pop(), ())[:1]  # which usually fits, and spares a look at each value
         usable = values if types_of(values) <= EXACT.keys() else _usable(values)
         kinds = Counter([type(value) for value in usable if value is not None])
         for kind, _ in kinds.most_common():
@@ -101,8 +110,8 @@ class ColumnTypes:
     def _array(self, name: str, values: list[Any], choice: Any) -> Any:
         stated = self.stated.get(name)
         with _naming(name, choice):
-            if _need_no_check(values, choice):
-                return arrow.array(values, choice)
+            if (array := _convert_at_once(values, choice, stated)) is not None:
+                return array
             return _checked(
                 [None if each is None else _as_stated(each, choice, stated) for each in map(plain, values)], choice
             )
@@ -112,9 +121,7 @@ def array_of(values: list[Any], field: Any) -> Any:
     """The array for a field of a given schema. Raises ValueError if a value does not fit."""
     kind = field.type
     with _naming(field.name, kind):
-        if _need_no_check(values, kind):
-            array = arrow.array(values, kind)
-        else:
+        if (array := _convert_at_once(values, kind)) is None:
             array = _checked([_for_type(value, kind) for value in values], kind)
         if array.null_count and not field.nullable:
             raise ValueError("it needs a value")
@@ -129,17 +136,33 @@ def _naming(name: str, kind: Any) -> Iterator[None]:
         raise ValueError(f"field '{name}' does not fit a column of type {kind}: {error}") from None
 
 
-def _need_no_check(values: list[Any], kind: Any) -> bool:
+def _convert_at_once(values: list[Any], kind: Any, stated: type | None = None) -> Any:
+    """The array, if a check of the whole column proves it exact. Otherwise None."""
+    kinds = types_of(values)
+    if all(kind in SAFE.get(each, ()) for each in kinds) or _are_subclasses(values, kind):
+        return arrow.array(values, kind)
+    if kinds == {UUID} and kind in TEXTS:
+        return arrow.array(msgspec.to_builtins(values), kind)
+    # Arrow parses text faster than it converts objects. It refuses to add or drop a zone, or to round.
+    with contextlib.suppress(*MISFITS):
+        if kinds == {datetime} and kind in TIMESTAMPS[:2] and have_usual_offsets(values):
+            return arrow.array(msgspec.to_builtins(values), arrow.string()).cast(kind)
+        if kinds == {Decimal} and arrow.types.is_decimal128(kind) and stated not in (str, float):
+            texts = msgspec.to_builtins(values)
+            are_short = max(map(len, filter(None, texts))) <= DECIMAL_TEXT_MAX
+            if are_short and have_digits(msgspec.json.encode(texts), kind.precision - kind.scale, kind.scale):
+                return arrow.array(texts, arrow.string()).cast(kind)
+    return None
+
+
+def _are_subclasses(values: list[Any], kind: Any) -> bool:
+    """Whether Arrow takes the values as the integers or texts that they derive from."""
     for own, model in LISTS.items():
         if kind in SAFE[own] and kind != EXACT[float]:
             with contextlib.suppress(msgspec.ValidationError):
-                msgspec.convert(values, model)  # four times as fast as `types_of`
+                msgspec.convert(values, model)
                 return True
-    kinds = types_of(values)
-    if kinds == {datetime} and kind in TIMESTAMPS[:2]:
-        # By identity, because the zones of some libraries have no hash.
-        return set(map(id, map(attrgetter("tzinfo"), filter(None, values)))) == {id(UTC if kind.tz else None)}
-    return all(kind in SAFE.get(each, ()) for each in kinds)
+    return False
 
 
 def _checked(wanted: list[Any], kind: Any) -> Any:

@@ -4,17 +4,21 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from datetime import datetime
+from datetime import date, datetime
 from decimal import Decimal
 from typing import Any
+from uuid import UUID
 
-from rainband.formats.json_writing import text_of
+import msgspec
+
+from rainband.formats.json_writing import json_column, text_of
 from rainband.formats.kinds import Csv
 from rainband.formats.plain import Columns, plain, types_of
 
 FORMULA = re.compile(r"(?!-\d+([.,]\d+)?\Z)(\s*[-=+@]|[\t\r])")  # a negative number is none
 # With every usual delimiter, because readers guess which one a file has.
 NEEDS_QUOTES = re.compile(r'[",;|\t\r\n\ufeff]|\A\s|\s\Z|\A\Z')
+ODD_EDGE = re.compile(r"\0[\s\0=+@-]")  # of a text among others, with NUL around each
 
 
 class CsvWriter:
@@ -34,9 +38,24 @@ class CsvWriter:
         return records
 
     def _cells(self, values: list[Any]) -> Iterable[str]:
-        if types_of(values) <= {int, float} and self.format.decimal != "," and None not in values:
+        kinds = types_of(values)
+        if kinds <= {int, float} and self.format.decimal != "," and None not in values:
             return map(repr, values)
+        if kinds == {bool}:
+            return map({value: self._cell(value) for value in (True, False, None)}.__getitem__, values)
+        if kinds <= {int, float, Decimal} and self.format.decimal != "," and self.delimiter in ",;|\t":
+            return ["" if value is None else str(value) for value in values]
+        if kinds <= {str, UUID, date} or (kinds == {datetime} and not self.format.time_format):
+            values = msgspec.to_builtins(json_column("", values, None))
+            if self._need_no_escapes([text for text in values if text is not None]):
+                return [text or "" for text in values]
         return map(self._cell, values)
+
+    def _need_no_escapes(self, texts: list[str]) -> bool:
+        joined = "\0".join(["", *texts, ""])
+        if any(mark in joined for mark in (self.delimiter, *'",;|\t\r\n\ufeff')):
+            return False
+        return not ODD_EDGE.search(joined) and not ODD_EDGE.search(joined[::-1])
 
     def _cell(self, value: Any) -> str:
         if type(value) is str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import struct
 from datetime import datetime, time, timedelta
 from decimal import Decimal
@@ -12,6 +13,15 @@ from uuid import UUID
 from rainband.formats.plain import plain
 
 WRITTEN_AS_TEXT = (list, dict, UUID, time, timedelta)  # many tables have no other type for them
+DIGITS_AS_NINES = bytes.maketrans(b"012345678", b"9" * 9)
+
+
+def have_digits(array: bytes, whole: int, places: int) -> bool:
+    """Whether a JSON `array` of decimals surely needs at most `whole` digits before the point, and `places` after."""
+    shapes = re.sub(rb'"0E-1?\d"', b"", array).translate(DIGITS_AS_NINES, b"-")  # a zero with many places
+    if whole < 1 or places < 0 or shapes.translate(None, b'9.",[]nul'):  # an exponent, NaN or infinity
+        return False
+    return b'"' + b"9" * (whole + 1) not in shapes and not re.search(rb"\.\d{%d}0*[1-9]" % places, array)
 
 
 def single_of(number: float) -> float:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import math
 from base64 import b64encode
+from collections.abc import Iterator
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from functools import lru_cache
@@ -14,7 +15,8 @@ from uuid import UUID
 import msgspec
 from msgspec import UNSET
 
-from rainband.formats.plain import EPOCH, Columns, NanoTime, are_naive_or_utc, plain, types_of
+from rainband.formats.plain import EPOCH, Columns, NanoTime, have_usual_offsets, plain, types_of
+from rainband.messaging.columns import is_document
 
 AS_THEY_ARE = frozenset((type(None), bool, int, str))
 WRITTEN_BY_MSGSPEC = AS_THEY_ARE | {bytes, Decimal, UUID, date}  # just as `json_value` would
@@ -99,13 +101,14 @@ def _come_back_equal(values: list[Any]) -> bool:
         return False
 
 
-def _column(name: str, values: list[Any], times: str | None) -> list[Any]:
+def json_column(name: str, values: list[Any], times: str | None) -> list[Any]:
+    """Values that msgspec writes as `json_value` would."""
     kinds = types_of(values)
-    if kinds <= WRITTEN_BY_MSGSPEC or _are_numbers(values, kinds):
+    if kinds <= WRITTEN_BY_MSGSPEC or _are_numbers(values, kinds) or is_document(values, WRITTEN_BY_MSGSPEC):
         return values
     if kinds <= {list, dict} and _come_back_equal(values):
         return values
-    if kinds == {datetime} and times != "ms" and are_naive_or_utc(values):
+    if kinds == {datetime} and times != "ms" and have_usual_offsets(values):
         if times == "iso":
             return values
         return msgspec.json.decode(_encoder.encode(values).replace(b"T", b" ").replace(b"Z", b"+00:00"), type=list)
@@ -125,20 +128,19 @@ def object_maker(names: tuple[str, ...]) -> Any:
         return lambda *values: {name: value for name, value in zip(names, values, strict=True) if value is not UNSET}
 
 
-def json_objects(columns: Columns, times: str | None = None) -> list[Any]:
+def json_objects(columns: Columns, times: str | None = None) -> Iterator[Any]:
     """One object for each row, for msgspec to encode."""
     if not columns:
         raise ValueError("a row without fields cannot be written")
-    return list(map(object_maker(tuple(columns)), *[_column(name, columns[name], times) for name in columns]))
+    return map(object_maker(tuple(columns)), *[json_column(name, columns[name], times) for name in columns])
 
 
 def json_lines(columns: Columns, times: str | None) -> bytes:
     """One line for each row."""
-    objects = json_objects(columns, times)
     try:
-        lines = _encoder.encode_lines(objects)
+        lines = _encoder.encode_lines(json_objects(columns, times))
     except UnicodeEncodeError:  # half a surrogate pair, which only an escape can say
-        return "".join([json.dumps(json_value(each, times)) + "\n" for each in objects]).encode()
+        return "".join([json.dumps(json_value(each, times)) + "\n" for each in json_objects(columns, times)]).encode()
     if not lines.isascii():
         for separator in "\x85\u2028\u2029":  # str.splitlines would end a line there
             lines = lines.replace(separator.encode(), b"\\u%04x" % ord(separator))

@@ -14,7 +14,7 @@ from decimal import Decimal
 from enum import Enum
 from fractions import Fraction
 from itertools import groupby
-from operator import attrgetter, itemgetter
+from operator import attrgetter
 from pathlib import PurePath
 from types import NoneType, UnionType
 from typing import Annotated, Any, Literal, Union, get_args, get_origin
@@ -23,6 +23,8 @@ from uuid import UUID
 import msgspec
 
 from rainband import Tuple
+from rainband.messaging.columns import columns_at, zones_of
+from rainband.messaging.columns import types_of as types_of
 from rainband.models import ATTRS, DATACLASS, family_of, field_names
 
 Columns = dict[str, list[Any]]
@@ -54,17 +56,17 @@ def runs_of(tups: Sequence[Tuple]) -> Iterator[list[Tuple]]:
 
 def columns_of(tups: Sequence[Tuple]) -> Columns:
     """The values of tuples that have the same fields."""
-    rows = list(map(attrgetter("values"), tups))
-    return {name: list(map(itemgetter(at), rows)) for at, name in enumerate(tups[0].fields)}
+    fields = tups[0].fields
+    return dict(zip(fields, columns_at(stored_rows(tups), list(range(len(fields)))), strict=True))
+
+
+def stored_rows(tups: Sequence[Tuple]) -> list[tuple[Any, ...]]:
+    """The values of each tuple, without a copy. A time may follow them."""
+    return list(map(attrgetter("_values"), tups))
 
 
 def rows_of(columns: Columns) -> Iterator[dict[str, Any]]:
     return (dict(zip(columns, row, strict=True)) for row in zip(*columns.values(), strict=True))
-
-
-def types_of(values: Sequence[object]) -> set[type]:
-    """The types of all values but None."""
-    return set(map(type, values)) - {NoneType}
 
 
 def missing_as_none(table: Any) -> Any:
@@ -203,6 +205,14 @@ def moment_of(value: Any) -> datetime:
     return datetime.fromisoformat(value)
 
 
-def are_naive_or_utc(moments: Sequence[datetime | None]) -> bool:
-    # By identity, because the zones of some libraries have no hash.
-    return set(map(id, map(attrgetter("tzinfo"), filter(None, moments)))) <= {id(None), id(UTC)}
+def are_naive_or_utc(moments: list[Any]) -> bool:
+    return all(zone is None or zone is UTC for zone in zones_of(moments))
+
+
+def have_usual_offsets(moments: list[Any]) -> bool:
+    """Whether each time that has a zone is whole minutes from UTC. Libraries would round other offsets."""
+    if are_naive_or_utc(moments):
+        return True
+    zoned = [moment for moment in moments if moment is not None and moment.tzinfo is not None]
+    offsets = {moment.utcoffset() if 1 < moment.year < 9999 else None for moment in zoned}  # UTC may lack that date
+    return not any(offset is None or offset % timedelta(minutes=1) for offset in offsets)

@@ -10,21 +10,35 @@ from typing import Any
 from msgspec import UNSET, UnsetType
 
 from rainband import Tuple
-from rainband.formats.plain import Columns, runs_of, types_of
+from rainband.formats.plain import Columns, runs_of, stored_rows, types_of
+from rainband.messaging.columns import columns_at
 from rainband.sinks.keys import key_json
+from rainband.sinks.sql.columns import Column, Kind
 from rainband.sinks.table_sink import Deletions
 
 Row = tuple[Any, ...]
+LIMITS = ("precision", "scale", "unsigned")  # the attributes of a type that decide which numbers fit
 
 
 class Change:
     """Rows to store or keys to delete: the fields `names` of `rows`, by column. To delete no keys is to delete all."""
 
     def __init__(self, fields: Sequence[str], rows: list[Row], names: Sequence[str], *, deletes: bool = False) -> None:
-        self.columns: Columns = {name: list(map(itemgetter(fields.index(name)), rows)) for name in names}
+        self.columns: Columns = dict(zip(names, columns_at(rows, list(map(fields.index, names))), strict=True))
         self.types = {name: types_of(values) for name, values in self.columns.items()}
         self.deletes = deletes
         self.truncates = deletes and not rows
+        self.converted: dict[tuple[object, ...], list[Any]] = {}
+
+    def stored(self, column: Column) -> list[Any]:
+        """The values for a column. Numbers are kept, because their column's width is checked by converting them."""
+        values, types = self.columns[column.name], self.types[column.name]
+        if column.kind not in (Kind.INTEGER, Kind.DECIMAL):
+            return column.stored(values, types)
+        key = column.name, type(column), *[getattr(column.sql_type, name, None) for name in LIMITS]
+        if key not in self.converted:
+            self.converted[key] = column.stored(values, types)
+        return self.converted[key]
 
 
 def changes_of(
@@ -37,7 +51,7 @@ def changes_of(
         if truncates:
             changes.append(Change(key, [], key, deletes=True))
     for run in runs_of(tups):
-        fields, rows = run[0].fields, [tup.values for tup in run]
+        fields, rows = run[0].fields, stored_rows(run)
         found = list(_changes(fields, rows, key, delete_if))
         if not any(UnsetType in types for change in found for types in change.types.values()):
             changes += found

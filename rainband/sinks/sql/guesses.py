@@ -33,9 +33,10 @@ class Guess:
         self.is_key = is_key
         self.values: list[Any] = []
         self.types: set[type] = set()
-        for change in changes:
-            self.values += change.columns.get(name, ())
-            self.types.update(change.types.get(name, ()))
+        self.changes = [change for change in changes if name in change.columns]
+        for change in self.changes:
+            self.values += change.columns[name]
+            self.types.update(change.types[name])
         if not self.types <= PLAIN:
             given, self.values = self.values, []
             for value in given:
@@ -63,7 +64,11 @@ class Guess:
 
     def fits(self, column: Column) -> bool:
         """Whether a column of one of the `choices` is wide enough. NaN is no reason to give up a column of numbers."""
-        if column.kind not in NUMBERS or (self.types == {column.native} and column.takes(self.values)):
+        if column.kind not in NUMBERS:
+            return True
+        with contextlib.suppress(ValueError):
+            for change in self.changes:
+                change.stored(column)
             return True
         try:
             column.stored(list(filter(_is_finite, self.values)), self.types)

@@ -6,7 +6,8 @@ import math
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from datetime import datetime
+from datetime import date, datetime
+from decimal import Decimal
 from typing import Any, ClassVar
 
 import msgspec
@@ -14,6 +15,7 @@ import sqlalchemy as sql
 from sqlalchemy import Connection
 
 from rainband import UsageError
+from rainband.formats.exactness import have_digits
 from rainband.formats.plain import Columns, plain
 from rainband.sinks.sql import columns as kinds
 from rainband.sinks.sql.columns import Column, Kind, decimal_of
@@ -21,6 +23,7 @@ from rainband.sinks.sql.database import OWN, Table
 
 PARAMETERS = 4096  # in one statement
 CACHE_KB = 32 * 1024
+FLOAT_DIGITS = 15  # that a float always keeps
 
 
 def _number(value: Any) -> object:
@@ -46,6 +49,17 @@ class SqliteInteger(kinds.IntegerColumn):
 
 class SqliteDecimal(kinds.DecimalColumn):
     """Also every column with an unknown type, such as UUID or STRING. So what is no number stays text."""
+
+    native = None
+
+    def convert_all(self, values: list[Any], types: set[type]) -> list[Any] | None:
+        if types != {Decimal}:
+            return None
+        array = msgspec.json.encode(values)
+        if not any(have_digits(array, FLOAT_DIGITS - places, places) for places in (2, 4, 8, 12)):
+            return None
+        numbers = msgspec.json.decode(array.replace(b'"', b""), type=list[float | None])
+        return [int(number) if number is not None and number.is_integer() else number for number in numbers]
 
     def convert(self, value: Any) -> object:
         try:
@@ -85,6 +99,9 @@ class SqliteTimestamp(kinds.TimestampColumn):
 
 class SqliteDate(kinds.DateColumn):
     native = None
+
+    def convert_all(self, values: list[Any], types: set[type]) -> list[Any] | None:
+        return msgspec.to_builtins(values) if types == {date} else None
 
     def convert(self, value: Any) -> Any:
         return super().convert(value).isoformat()

@@ -65,7 +65,8 @@ def _of_scalar(connection: Any, name: str, oid: int, exact: bool) -> Loader:
     if name == "interval":
         return partial(_exact_interval if exact else _interval, _by_psycopg(connection, oid))
     if name in BY_PSYCOPG:
-        return partial(_or_text, _by_psycopg(connection, oid))
+        load = _by_psycopg(connection, oid)
+        return partial(_or_text, load) if name in MAY_STAY_TEXT else load
     return PLAIN.get(name, bytes.decode)
 
 
