@@ -14,8 +14,6 @@ from pathlib import Path
 from rainband.cluster.sqlite_store import disk_error_fix, make_private, open_database
 from rainband.errors import StoreError
 
-POSITION_BYTES_MAX = 1 << 20
-
 
 class PositionStore:
     """Positions as bytes, in the SQLite file `path`. Workers of one host may share it."""
@@ -39,14 +37,8 @@ class PositionStore:
     def put_many(self, positions: Mapping[tuple[str, int], bytes], only: bool = False) -> None:
         """Store {(component, task index): position}, all or none. With `only`, all others are deleted.
 
-        Raises StoreError (disk full, value too large).
+        Raises StoreError.
         """
-        for (component, index), position in positions.items():
-            if len(position) > POSITION_BYTES_MAX:
-                raise StoreError(
-                    f"position() of {component}[{index}] has {len(position)} bytes; the limit is {POSITION_BYTES_MAX}",
-                    "Return something smaller from position()",
-                )
         rows = [(component, index, position) for (component, index), position in positions.items()]
         try:
             self._connection.execute("BEGIN IMMEDIATE")

@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from rainband.cluster.store import Change, Store
-from rainband.errors import RainbandError
+from rainband.errors import RainbandError, StoreError
 from rainband.nimbus.autoscaling.autoscaler import Autoscaler
 from rainband.nimbus.checkpointing.checkpoint_records import CheckpointWriter
 from rainband.nimbus.checkpointing.checkpoints import TopologyCheckpoints
@@ -61,6 +61,7 @@ class KnownTopology:
     reported_positions: dict[int, bytes] = field(default_factory=dict)  # of spouts, newer than the assignment's
     stored_positions: dict[int, bytes] = field(default_factory=dict)  # see `position_records.py`
     positions_due: float = 0.0
+    positions_error: StoreError | None = None  # of the last attempt to store them
     checkpoint_writer: CheckpointWriter = field(default_factory=CheckpointWriter)
     missing: int = 0  # how many slots it lacks
     shortage: str = ""  # the resources that the last attempt to place it lacked

@@ -72,6 +72,9 @@ class Feed(Protocol):
     def now(self) -> float:
         """Return a monotonic time in seconds. In tests, this is virtual time."""
 
+    def _read_clock(self) -> float:
+        """Like `now`, but it also advances during a call of the spout."""
+
     def wall(self) -> float:
         """Return the wall-clock time in seconds since 1970. In tests, this is virtual time."""
 

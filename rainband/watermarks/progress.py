@@ -97,6 +97,7 @@ class SpoutProgress:
         self.hidden: dict[str, bool] = {}  # see `await_hidden`
         self.partitions: dict[str, tuple[float, float]] = {}  # highest time, and when it was emitted
         self.by_watermark: list[tuple[float, str]] = []  # a heap of them, with times that may be out of date
+        self.slowest = ""  # as the last scan of them has found
         self.awaited: set[object] = set()  # message ids of lost rows
         self.wait_until = 0.0
         self.meanwhile: dict[str, float] = {}  # highest time by partition since it waits for lost rows
@@ -146,7 +147,7 @@ class SpoutProgress:
         self.partition_leads.pop(partition, None)
         self.marked_leads.pop(partition, None)
         self.ended_at = max(self.ended_at, watermark)
-        self.watermark = max(self.watermark, self._behind(self.emitted_at))
+        self._catch_up(self.emitted_at)
 
     def await_hidden(self, partitions: dict[str, bool]) -> None:
         """These partitions have rows that cannot be read yet, so they are not silent. See `Feed.await_hidden`."""
@@ -200,7 +201,7 @@ class SpoutProgress:
         self.partitions[partition] = (max(known[0], time), now)
         if known[0] <= self.watermark or now >= self.look_at:  # a partition that was ahead held nothing back
             self.look_at = now + LOOK_S
-            self.watermark = max(self.watermark, self._behind(now))
+            self._catch_up(now)
         if self.lead is not None:
             if partition not in self.partition_leads:
                 self.partition_leads[partition] = Lead()
@@ -229,7 +230,7 @@ class SpoutProgress:
         # No row may come that would make it notice which partitions are silent.
         if not self.awaited and (now > self.woke_at + WAKING_S or (self.partitions_ahead and now >= self.look_at)):
             self.look_at, self.woke_at = now + LOOK_S, END
-            self.watermark = max(self.watermark, self._behind(now))
+            self._catch_up(now)
         own = END if self.watermark >= present else self.watermark
         self.partitions_ahead = {name for name, lead in self.marked_leads.items() if lead.is_too_far(own)}
         self.marked_leads = {name: lead for name, lead in self.marked_leads.items() if lead.marked}
@@ -282,21 +283,30 @@ class SpoutProgress:
             if name not in self.partitions:
                 heappop(heap)
                 continue
-            watermark, at = self.partitions[name]
+            watermark, _ = self.partitions[name]
             if watermark != listed_watermark:
                 heapreplace(heap, (watermark, name))
-            elif watermark != END and (now - at < self.idle_s or name in self.hidden or name in self.unread_now()):
+            elif watermark != END and self._counts(name, now):
                 return watermark
             else:
                 break
         return self._behind_among_all(now)
+
+    def _catch_up(self, now: float) -> None:
+        """Advance to the partition furthest behind. No search is needed while the last one found still holds it."""
+        slowest = self.partitions.get(self.slowest)
+        if slowest is None or slowest[0] > self.watermark or not self._counts(self.slowest, now):
+            self.watermark = max(self.watermark, self._behind(now))
+
+    def _counts(self, name: str, now: float) -> bool:
+        return now - self.partitions[name][1] < self.idle_s or name in self.hidden or name in self.unread_now()
 
     def _behind_among_all(self, now: float) -> float:
         """The same by a scan, for when the partition furthest behind is silent."""
         unread: Collection[str] | None = None
         behind = END
         for name, (watermark, at) in self.partitions.items():
-            if watermark >= behind:
+            if watermark > behind:  # among equals, the last is read last
                 continue
             if now - at >= self.idle_s and name not in self.hidden:
                 if unread is None:
@@ -304,6 +314,7 @@ class SpoutProgress:
                 if name not in unread:
                     continue
             behind = watermark
+            self.slowest = name
         return self.watermark if behind == END else behind
 
     def furthest_behind(self, now: float) -> str:

@@ -12,7 +12,7 @@ from rainband.errors import StoreError
 from rainband.groupings.specs import CustomGrouping
 from rainband.messaging.network import Network
 from rainband.topology.secrets import Secrets
-from rainband.worker.lifecycle import SpoutPositions
+from rainband.worker.spouts.position_saver import SpoutPositions
 from rainband.worker.tasks.instruments import Instruments
 
 

@@ -8,14 +8,20 @@ An assignment takes over all positions when a task moves. So a record counts onl
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 
 import msgspec
 
-from rainband.cluster.store import Put, Store
+from rainband.cluster.store import VALUE_BYTES_MAX, Put, Store
+from rainband.errors import StoreError
+from rainband.messaging.positions import TOO_LARGE_CURE
+from rainband.metrics.diagnosis import sentence
+from rainband.metrics.proofs import degraded
 from rainband.nimbus.entries import TopologyEntry
 from rainband.nimbus.topologies import KnownTopology
+from rainband.records.health import Finding
+from rainband.records.heartbeats import WorkerHeartbeat
 
 SAVE_S = 3.0
 SAVE_MAX_S = 60.0
@@ -33,12 +39,33 @@ def save_positions(topologies: Iterable[KnownTopology], store: Store, epoch: int
             records = _changed_records(known)
             size = sum([len(record.value) for record in records])
             known.positions_due = now + min(max(SAVE_S, size / BYTES_PER_S), SAVE_MAX_S)
+            if any(len(record.value) > VALUE_BYTES_MAX for record in records):  # it would fail the others' write too
+                reason = f"they exceed {VALUE_BYTES_MAX >> 20} MiB in all"
+                known.positions_error = StoreError(reason, TOO_LARGE_CURE)
+                continue
             changes += records
             saved.append(known)
-    if changes:
-        store.write(epoch, changes)
+    try:
+        if changes:
+            store.write(epoch, changes)
+    except StoreError as error:
+        for known in saved:
+            known.positions_error = error
+        raise
     for known in saved:
         known.stored_positions = dict(known.reported_positions)
+        known.positions_error = None
+
+
+def find_unstored_positions(known: KnownTopology, workers: Iterable[WorkerHeartbeat]) -> Iterator[Finding]:
+    """Yield the health findings for positions that a host or Nimbus cannot store."""
+    problems = {name: (beat.host, *problem) for beat in workers for name, problem in beat.position_problems.items()}
+    for name, (host, reason, cure) in problems.items():
+        text = f"`{name}` on {host} cannot store its position, so a failure or deploy may repeat its rows: {reason}"
+        yield degraded("no_position", sentence(text), sentence(cure), name)
+    if (error := known.positions_error) and known.reported_positions != known.stored_positions:
+        text = f"Nimbus cannot store the spouts' positions, so a failover may repeat rows: {error.message}"
+        yield degraded("no_position", sentence(text), sentence(error.fix or "Free up space or repair Nimbus's store"))
 
 
 def read_positions(values: Mapping[str, bytes], entry: TopologyEntry) -> dict[int, bytes]:

@@ -15,6 +15,7 @@ from rainband.metrics.trends import LATELY_S
 from rainband.nimbus.checkpointing.backups import Backups
 from rainband.nimbus.checkpointing.lineage import suspect_tables
 from rainband.nimbus.checkpointing.manifests import Manifests
+from rainband.nimbus.checkpointing.position_records import find_unstored_positions
 from rainband.nimbus.deploys.commands import find_refusal
 from rainband.nimbus.deploys.lifecycle import Phase
 from rainband.nimbus.hosts.bad_hosts import avoided_hosts
@@ -147,6 +148,7 @@ class Queries:
             overdue_s = 0.0 if entry.row.on_hold else checkpoint_overdue_s(statistics, checkpoints)
         error, terms = self._write_error(known), terms_of(entry.plan)
         unsaved = [*self._backups.findings(entry, now, wall), *self._manifests.findings(entry), *suspect_tables(entry)]
+        unsaved += find_unstored_positions(known, statistics.workers)
         unsaved += shared_addresses(known, self._registry)
         unsaved += [*broken_links(known, now), *avoided_hosts(self._registry, entry.name, now)]
         lately = known.statistics.lately(now, wall, entry)

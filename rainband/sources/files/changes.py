@@ -28,16 +28,11 @@ from rainband.sources.files.moving import patterns_matching
 from rainband.sources.files.source import FOLLOW_S, LISTED_PER_S, REMOTE_FOLLOW_S, SETTLE_S
 from rainband.sources.files.streams import PIECE, Content, Damaged
 from rainband.sources.files.text import BLOCK_BYTES
+from rainband.sources.partitions import ListingPace
 from rainband.topology.pattern_index import PatternIndex
 
 PARTITION = "//changes"  # which is no file's name
 CHANGE_FIELDS = ("path", "op")
-STATELESS_BYTES_MAX = 1_000_000  # without checkpoints, a host stores no position above 1 MiB
-KNOWN_FILE_BYTES = 36  # in the position, besides the path
-TOO_MANY_FILES = (
-    "it cannot store its list of {:,} files without checkpoints, so after a crash it may repeat files and miss "
-    "deletions. Add a sink or a stateful step to the topology"
-)
 NO_CHECKPOINT = (
     "it resumes without a checkpoint. After a crash, it misses the deletion of a file that was created just before, "
     "and is gone now. To prevent that, write the results with a sink"
@@ -134,6 +129,7 @@ class ChangeReader(Reader):
         self.changed_since: dict[Entry, float] = {}
         self.due: deque[tuple[str, Entry | None]] = deque()  # without an entry, the path was not listed
         self.list_at = -inf
+        self.listing_pace = ListingPace()
         self.bytes_read = 0  # in this call of `read`
 
     def read(self, limit: int) -> Block | tuple[()]:
@@ -175,14 +171,18 @@ class ChangeReader(Reader):
         return self.known.get(path) or (os.fsencode(path), b"", b"")
 
     def _list(self) -> None:
-        listed, now = self.files.by_path(), self.source.context.now()
+        context = self.source.context
+        clock = context.now if context.feed is None else context.feed._read_clock
+        began_at = clock()
+        listed, now = self.files.by_path(), context.now()
         is_first = self.list_at == -inf
         if is_first and self.source.ends and not listed:
             self.source.context.task.report_notice("no file matches the spout's path on this worker")
         if is_first and self.is_snapshot:
             self.snapshot = {path for path in listed if not any(self._file(path)[1:])}
         self.snapshot &= listed.keys()
-        self.list_at = now + max(REMOTE_FOLLOW_S if self.source.blocking else FOLLOW_S, len(listed) / LISTED_PER_S)
+        interval_s = max(REMOTE_FOLLOW_S if self.source.blocking else FOLLOW_S, len(listed) / LISTED_PER_S)
+        self.list_at = self.listing_pace.next_at(began_at, clock(), interval_s)
         changed = [one for path, one in listed.items() if self._file(path)[1] != _stamp(one)]
         self.changed_since = {entry: self.changed_since.get(entry, now) for entry in changed}
         self.due.extend([(path, None) for path in self.known if path not in listed])
@@ -190,18 +190,11 @@ class ChangeReader(Reader):
         if self.source.announces:
             self._announce({entry.path for entry in changed} | (self.known.keys() - listed.keys()))
         self.outage_reason = ""
-        self._report_size()
 
     def _announce(self, paths: set[str]) -> None:
         if not paths <= self.announced:
             self.announced_in = self.revision = self.revision + 1
         self.announced = paths
-
-    def _report_size(self) -> None:
-        task = self.source.context.task
-        if not task.plan.has_state:
-            size = sum(len(path) + KNOWN_FILE_BYTES for path, _, _ in self.known.values())
-            task.report_degraded(TOO_MANY_FILES.format(len(self.known)) if size > STATELESS_BYTES_MAX else None)
 
     def _has_settled(self, entry: Entry, now: float) -> bool:
         if self.source.ends or self.files.are_whole:

@@ -151,6 +151,9 @@ class RowFeed:
     def wall(self) -> float:
         return SystemClock().wall()
 
+    def _read_clock(self) -> float:
+        return self.now()
+
     def arrival_clock(self) -> None:
         return None
 

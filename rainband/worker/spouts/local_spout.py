@@ -9,11 +9,21 @@ from rainband.checkpoints.files import SPOUT
 from rainband.checkpoints.snapshot import Restoring, Snapshot
 from rainband.metrics.summary import LAG
 from rainband.topology.context import TopologyContext
+from rainband.topology.position_log import resolve_position
 from rainband.worker.flow.task_runner import NEVER
 from rainband.worker.spouts.feeding import SpoutFeed, without_notes
 from rainband.worker.spouts.replay import ReplayingSpout
 from rainband.worker.spouts.task import SpoutTask
 from rainband.worker.tasks.local_task import LocalTask
+
+LARGE_BYTES = 1 << 16  # of a position
+PAUSE_FACTOR = 15  # with its transport, a large position then takes less than a tenth of the time
+PAUSE_MAX_S = 30.0  # in case the process was suspended during a save
+
+
+def pause_after_save(took_s: float) -> float:
+    """Return how long to wait before saving large positions again."""
+    return min(PAUSE_FACTOR * took_s, PAUSE_MAX_S)
 
 
 class LocalSpout(LocalTask):
@@ -55,7 +65,8 @@ class LocalSpout(LocalTask):
         if not self.opened:
             return self.saved
         if self.reliable is not None:
-            return self.reliable.reading_state()
+            position, finished = self.reliable.reading_state()
+            return resolve_position(position), finished
         return None, self.runner.finished
 
     @property
@@ -176,11 +187,14 @@ class LocalSpout(LocalTask):
         emitter.take_snapshot(snapshot.number)
         if self.feed is not None:
             self.feed.take_snapshot(snapshot.number)
+        began_at = self.runner.clock()
         reading = self.reading_state()
         if reading is not None:
             if reading[0] is not None:
                 snapshot.positions[self.task] = isinstance(reading[0], dict)
             snapshot.save(self.task, SPOUT, [(*reading, emitter.progress.saved(snapshot.now, snapshot.wall))])
+            if len(snapshot.records[-1]) > LARGE_BYTES:
+                snapshot.large_positions_s += self.runner.clock() - began_at
 
     def confirm(self, number: int) -> None:
         super().confirm(number)
@@ -191,7 +205,7 @@ class LocalSpout(LocalTask):
         position, finished, watermark = rows[0]
         restoring.seek(self, position, finished)
         own = self.reliable.current_position() if self.reliable and self.opened and self.can_seek else None
-        self.runner.emitter.progress.restore(watermark, restoring.now, restoring.wall, own)
+        self.runner.emitter.progress.restore(watermark, restoring.now, restoring.wall, resolve_position(own))
         delay_s = self.context.plan.components[self.component].wall_clock_delay_s or 0.0
         self.runner.emitter.emit_clock.resume(self.runner.emitter.progress.last + delay_s)
 

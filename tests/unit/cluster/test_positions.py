@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from rainband.cluster.positions import POSITION_BYTES_MAX, MemoryPositions, PositionStore
+from rainband.cluster.positions import MemoryPositions, PositionStore
 from rainband.errors import StoreError
 
 Kind = Callable[[Path], PositionStore | MemoryPositions]
@@ -40,7 +40,14 @@ def test_they_outlive_the_worker_and_workers_share_the_file(tmp_path: Path) -> N
 
 def test_all_or_none(tmp_path: Path) -> None:
     positions = PositionStore(tmp_path / "positions.sqlite")
-    with pytest.raises(StoreError, match=r"position\(\) of lines\[1\] .* Return something smaller"):
-        positions.put_many({("lines", 0): b"1", ("lines", 1): b"x" * (POSITION_BYTES_MAX + 1)})
+    with pytest.raises(StoreError, match="NOT NULL"):
+        positions.put_many({("lines", 0): b"1", ("lines", 1): None})
     assert positions.get("lines", 0) is None
+    positions.close()
+
+
+def test_a_position_of_megabytes_is_stored(tmp_path):
+    positions = PositionStore(tmp_path / "positions.sqlite")
+    positions.put_many({("files", 0): bytes(2 << 20)})
+    assert positions.get("files", 0) == bytes(2 << 20)
     positions.close()

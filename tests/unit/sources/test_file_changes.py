@@ -145,13 +145,16 @@ def stateless():
 
 
 def test_a_list_that_is_too_long_without_checkpoints_is_reported(cluster, monkeypatch):
-    monkeypatch.setattr("rainband.sources.files.changes.STATELESS_BYTES_MAX", 50)
+    monkeypatch.setattr("rainband.worker.spouts.position_saver.POSITIONS_BYTES_MAX", 300)
+    Path("docs", "c" * 200).write_text("three")
     running = cluster.submit(stateless())
     cluster.advance(3)
-    assert "2 files" in running.statistics().components["rows"].degraded
-    Path("docs/a").unlink()
+    (finding,) = running.statistics().health.findings
+    assert (finding.kind, finding.verdict, finding.component) == ("no_position", "degraded", "rows")
+    assert "sink or state" in finding.cure
+    Path("docs", "c" * 200).unlink()
     cluster.advance(3)
-    assert not running.statistics().components["rows"].degraded
+    assert not running.statistics().health.findings
 
 
 def test_a_url_is_mirrored(cluster, tmp_path):

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import logging
 import threading
-from collections.abc import Mapping
 from pathlib import Path
 from types import SimpleNamespace
 from typing import cast
@@ -13,8 +11,7 @@ import pytest
 
 from kit.clusters import word_count
 from rainband.clock import SystemClock
-from rainband.cluster.positions import PositionStore
-from rainband.errors import NotAllowed, StoreError, UsageError
+from rainband.errors import NotAllowed, UsageError
 from rainband.host.control import ControlServer
 from rainband.host.directories import write_control
 from rainband.host.messages import Assign, Hello
@@ -23,7 +20,6 @@ from rainband.records.questions import AskStacks, StacksText
 from rainband.supervisor.processes import worker_command
 from rainband.worker.process.arguments import WorkerArguments
 from rainband.worker.process.logfile import LogFile
-from rainband.worker.process.positions import TolerantPositions
 from rainband.worker.process.supervisor_link import SupervisorLink
 from rainband.worker.process.worker_process import WorkerProcess
 from rainband.worker.reporting.stacks import python_stacks
@@ -71,22 +67,6 @@ def test_stacks_name_threads_and_functions() -> None:
     thread.join()
     assert "a-waiting-thread" in text
     assert "test_stacks_name_threads_and_functions" in text
-
-
-def test_positions_that_cannot_be_stored_are_logged_once(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    class Full(PositionStore):
-        def put_many(self, positions: Mapping[tuple[str, int], bytes]) -> None:
-            raise StoreError("the disk is full")
-
-    store = Full(tmp_path / "positions.sqlite")
-    positions = TolerantPositions(store)
-    with caplog.at_level(logging.WARNING):
-        positions.put_many({("a", 0): b"1"})
-        positions.put_many({("a", 0): b"2"})
-    (record,) = caplog.records
-    assert record.getMessage() == "cannot store spout positions: the disk is full"
-    assert positions.get("a", 0) is None
-    store.close()
 
 
 def test_a_line_to_nobody(tmp_path: Path) -> None:
