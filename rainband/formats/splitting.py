@@ -7,13 +7,15 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from functools import cached_property
-from itertools import islice
+from itertools import chain, islice
 from typing import Any, NamedTuple
 
 MANY_LINES = 100_000
 BETWEEN_VALUES = re.compile(rb"[\s,\[\]\x1e\x1a]*")
+ESCAPED_QUOTES = re.compile(rb'(?:""[^"]*){1,1000}')  # each repetition takes memory
+QUOTE_CONTEXT = 5  # bytes of a closing quote and the longest delimiter
 JSON_TOKEN = re.compile(rb'\\.|["{}\n]', re.DOTALL)
 
 
@@ -75,7 +77,9 @@ class CsvSplitter(LineSplitter):
     """A record goes on while a quote is open. If that is never properly closed, its first line is a record alone."""
 
     def __init__(self, delimiter: str) -> None:
-        mark = re.escape(delimiter.encode())
+        self.delimiter = delimiter.encode()
+        mark = re.escape(self.delimiter)
+        self.opening_or_end = re.compile(rb'%b *"|\n' % mark)
         self.opening = re.compile(rb'(?:^|%b) *"' % mark, re.MULTILINE)
         self.after_quote = re.compile(rb"%b|\r*\n|\r*\Z" % mark)
 
@@ -84,6 +88,38 @@ class CsvSplitter(LineSplitter):
         if data.find(b'"', 0, lines.size) < 0 or not any(line.count(b'"') & 1 for line in lines.records):
             return lines
         return _cut(data, islice(self._spans(data, final), limit))
+
+    def find_last_quote(self, pieces: Iterable[bytes]) -> int:
+        """Return the offset after the first record's last closing quote, or 0 if a quote is not properly closed.
+
+        This holds only one piece at a time, for a record that is too large to split.
+        """
+        rest = self.delimiter
+        size = closed_at = 0
+        is_quoted = False
+        for piece in chain(pieces, [b"\n" * QUOTE_CONTEXT]):
+            data = rest + piece
+            size += len(piece)
+            at = 0
+            while True:
+                if is_quoted:
+                    at = _quoted_end(data, at)
+                    if len(data) - at < QUOTE_CONTEXT:
+                        rest = data[at:]
+                        break
+                    if not self.after_quote.match(data, at + 1):
+                        return 0
+                    closed_at = size - len(data) + at + 1
+                    is_quoted = False
+                token = self.opening_or_end.search(data, at)
+                if token is None:
+                    rest = data[-QUOTE_CONTEXT:].rpartition(b'"')[2]  # which may begin an opening
+                    break
+                if token[0] == b"\n":
+                    return closed_at
+                at = token.end()
+                is_quoted = True
+        return 0
 
     def _spans(self, data: bytes, final: bool) -> Iterator[tuple[int, int]]:
         start = 0
@@ -95,10 +131,8 @@ class CsvSplitter(LineSplitter):
         first_end = end = _line_end(data, start, final)
         at = start
         while end >= 0 and (opening := self.opening.search(data, at, end)):
-            at = data.find(b'"', opening.end()) + 1
-            while at and data[at : at + 1] == b'"':
-                at = data.find(b'"', at + 1) + 1
-            if not at:
+            at = _quoted_end(data, opening.end()) + 1
+            if at > len(data):
                 return first_end if final else -1
             if not self.after_quote.match(data, at):
                 return first_end
@@ -162,6 +196,14 @@ def json_splitter(head: bytes) -> LineSplitter:
     is_whole = [line.startswith(b"{") and _Braces().end(line, 0) == len(line) for line in lines]
     opens_array = lines[0].lstrip().startswith(b"[") and not lines[0].endswith(b"]")
     return LineSplitter() if any(is_whole) and not opens_array and not lines[0].endswith(b"},") else JsonSplitter()
+
+
+def _quoted_end(data: bytes, start: int) -> int:
+    """Return the index of the next quote that is not doubled, or else the length."""
+    at = data.find(b'"', start)
+    while at >= 0 and (escaped := ESCAPED_QUOTES.match(data, at)):
+        at = escaped.end()
+    return len(data) if at < 0 else at
 
 
 def _line_end(data: bytes, start: int, final: bool) -> int:

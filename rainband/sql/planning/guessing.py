@@ -6,7 +6,7 @@ import re
 from collections import Counter
 from collections.abc import Callable, Collection, Sequence
 from contextlib import closing, suppress
-from itertools import chain, islice
+from itertools import chain, dropwhile, islice
 from typing import Any
 
 import pyarrow as pa
@@ -17,6 +17,7 @@ from rainband.sources import Block, FileSpout
 from rainband.sql.connectors import spout_of
 from rainband.sql.database import Connection
 from rainband.sql.plan import Table
+from rainband.sql.planning.headers import warn_of_missing_header
 from rainband.sql.planning.text_numbers import TextColumn, text_columns
 from rainband.sql.syntax import quote
 from rainband.sql.types import NO_VALUES, SQL_TYPES, TIMESTAMPTZ
@@ -38,12 +39,13 @@ def guessed_columns(
     """
     spout = spout_of(table)
     blocks, is_whole_file = read_sample(spout, table.options["path"] == "-")
+    warnings = warn_of_missing_header(table, spout)
     if not blocks:
         if not spout.make_source().ends:
             raise UsageError(
                 f"{table.name} has no rows yet to infer its types from", "List its columns in CREATE TABLE"
             )
-        return dict.fromkeys(spout.outputs, NO_VALUES), [], []
+        return dict.fromkeys(spout.outputs, NO_VALUES), [], warnings
     block = blocks[0]
     if isinstance(block.records, pa.RecordBatch):
         relation = connection.from_arrow(block.records)
@@ -60,7 +62,9 @@ def guessed_columns(
         types[name] = guesser.type_of([row[place] for _, row in rows], name.lower() in by_majority)
         if "VARCHAR" in types[name] or "JSON" in types[name]:
             as_text += text_columns(name, [(at, row[place]) for at, row in rows], guesser.type_of, origin)
-    return types, as_text, warn_of_last_row(rows, types, guesser, origin) if is_whole_file else []
+    if is_whole_file:
+        warnings += warn_of_last_row(rows, types, guesser, origin)
+    return types, as_text, warnings
 
 
 def read_sample(spout: FileSpout[Any], is_piped: bool) -> tuple[list[Block], bool]:
@@ -69,7 +73,7 @@ def read_sample(spout: FileSpout[Any], is_piped: bool) -> tuple[list[Block], boo
     A last line without a line break comes in a block of its own. It counts unless it may be incomplete.
     """
     with closing(spout._read_first_file(SAMPLE_ROWS)) as reading:
-        blocks = list(islice(reading, 1))
+        blocks = list(islice(dropwhile(_is_refused, reading), 1))
         if not blocks or isinstance(blocks[0].records, pa.RecordBatch):
             return blocks, False
         try:
@@ -79,6 +83,11 @@ def read_sample(spout: FileSpout[Any], is_piped: bool) -> tuple[list[Block], boo
     if sum(map(len, rest)) == 1 and spout.make_source().ends and not is_piped:
         return blocks + rest, True
     return blocks, not rest
+
+
+def _is_refused(block: Block) -> bool:
+    """Whether it only stands for a record that was too large to read."""
+    return len(block) == 1 and block.state is None and isinstance(block.decode()[0], Exception)
 
 
 def warn_of_last_row(

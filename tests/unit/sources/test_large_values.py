@@ -2,6 +2,8 @@
 
 import gzip
 import io
+import tracemalloc
+from random import Random
 
 import pyarrow as pa
 import pyarrow.parquet as pq
@@ -10,6 +12,7 @@ import pytest
 from kit.reading import keeping, read
 from rainband import complete_topology
 from rainband.formats import Csv, Decoder, Fields
+from rainband.formats.splitting import CsvSplitter
 from rainband.sources import FileSpout
 from rainband.sources.files import parquet
 from rainband.sources.files.streams import PIECE, Content, Damaged, is_damage
@@ -110,3 +113,42 @@ def test_running_out_of_memory_loses_no_parquet_rows(tmp_path, monkeypatch):
     assert not errors
     assert not is_damage(OSError("ZSTD decompression failed: Allocation error : not enough memory"))
     assert is_damage(OSError("Corrupt snappy compressed data."))
+
+
+CELLS = {"plain": "x" * 8, "quoted": 'a ""b"",', "lines": '7,""x""\n', "short lines": "ab\n"}
+
+
+@pytest.mark.parametrize(("name", "before"), [("a.csv", 0), ("a.csv.gz", 1), ("utf-16.csv", 1)])
+@pytest.mark.parametrize("kind", CELLS)
+def test_an_oversized_cell_is_one_dead_letter(tmp_path, kind, name, before):
+    cell = CELLS[kind] * 100_000 if kind == "plain" else f'"{CELLS[kind] * 100_000}"'
+    text = "id,text\n" + "1,a\n" * before + f'2,{cell}\n3,"c"\n'
+    data = text.encode("utf-16" if "16" in name else "utf-8")
+    (tmp_path / name).write_bytes(gzip.compress(data) if name.endswith(".gz") else data)
+    rows, [(_, reason)] = read(FileSpout(tmp_path / name), config={"topology.max.value.bytes": PIECE})
+    assert rows == [("1", "a")] * before + [("3", "c")]
+    assert f"line {2 + before}: ValueError: it is larger than" in reason
+
+
+def test_an_oversized_cell_takes_a_few_times_the_limit():
+    limit = 4 << 20
+    content = Content(io.BytesIO(b"id,text\n1,a\n2," + b"x" * 5 * limit + b"\n3,c\n"), "a.csv", True)
+    records = TextRecords(content, Csv(), Decoder(Fields(["id"])), TextOptions(bytes_max=limit))
+    tracemalloc.start()
+    try:
+        rows = [records.take("a.csv", 10, final=True).decode()[0] for _ in range(3)]
+        peak = tracemalloc.get_traced_memory()[1]
+    finally:
+        tracemalloc.stop()
+    assert rows[::2] == [("1",), ("3",)]
+    assert peak < 6 * limit
+
+
+def test_skipping_in_pieces_ends_a_record_where_splitting_does():
+    random = Random(1)
+    splitter = CsvSplitter(",")
+    for _ in range(3000):
+        data = "".join(random.choices(['"', '""', ',"', '",', ",", "a", "\n", "\r\n"], k=12)).encode() + b"\n"
+        size = random.randint(1, 9)
+        quote = splitter.find_last_quote([data[at : at + size] for at in range(0, len(data), size)])
+        assert data.index(b"\n", quote) + 1 == splitter._end(data, 0, True), data

@@ -1,0 +1,47 @@
+"""Warns if the first row of a CSV file is taken as its header, although DuckDB would read it as data."""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from tempfile import NamedTemporaryFile
+from typing import Any
+
+import duckdb
+
+from rainband.formats.csv_rows import names_in
+from rainband.sources import FileSpout
+from rainband.sql.connectors import option_names
+from rainband.sql.database import NO_DOWNLOADS
+from rainband.sql.plan import Table
+from rainband.sql.syntax import literal
+from rainband.sql.wording import IN_WITH
+
+# A row without such a cell is always a header to DuckDB, so most files need no sniffing.
+MAYBE_VALUE = re.compile(r"[-+.\d].*|t|f|true|false|yes|no|nan|inf|infinity|", re.IGNORECASE)
+
+
+def warn_of_missing_header(table: Table, spout: FileSpout[Any]) -> list[str]:
+    """Return the warning for the table's first file, unless the option `header` settles the question."""
+    delimiter, records = ("", []) if "header" in table.options else spout._read_csv_head()
+    if not records or not any(map(MAYBE_VALUE.fullmatch, names_in(records[0], delimiter))):
+        return []
+    if _sniff_header(records, delimiter):
+        return []
+    format_option = "" if "header" in option_names(table) else ", with format = 'csv'"
+    warning = (
+        f"the first row of {table.name} was taken as the header, but it may be data: {records[0]!r:.80}. "
+        f"Pass header = false or header = true{format_option} {IN_WITH}"
+    )
+    return [warning]
+
+
+def _sniff_header(records: list[str], delimiter: str) -> bool:
+    """Ask a separate database, because that of queries cannot open files."""
+    config: dict[str, Any] = {"threads": 1, **NO_DOWNLOADS}
+    with suppress(duckdb.Error, OSError), NamedTemporaryFile() as file, duckdb.connect(config=config) as database:
+        file.write("\n".join([*records, ""]).encode())
+        file.flush()
+        options = f"delim = {literal(delimiter)}, skip = 0, ignore_errors = true"
+        return bool(database.sql(f"SELECT HasHeader FROM sniff_csv({literal(file.name)}, {options})").fetchall()[0][0])
+    return True
