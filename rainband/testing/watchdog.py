@@ -127,6 +127,7 @@ def frames_of(thread: int) -> list[FrameType]:
     frames = []
     with innermost_frames() as by_thread:
         frame = by_thread.get(thread)
+        by_thread.clear()  # it has this frame, and that cycle would keep the locals of finished calls alive
         while frame is not None:
             frames.append(frame)
             frame = frame.f_back

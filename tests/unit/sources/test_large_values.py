@@ -1,5 +1,6 @@
 """Files whose size says little about their rows: wide CSV headers, and Parquet columns that repeat long values."""
 
+import csv
 import gzip
 import io
 import tracemalloc
@@ -115,12 +116,13 @@ def test_running_out_of_memory_loses_no_parquet_rows(tmp_path, monkeypatch):
     assert is_damage(OSError("Corrupt snappy compressed data."))
 
 
-CELLS = {"plain": "x" * 8, "quoted": 'a ""b"",', "lines": '7,""x""\n', "short lines": "ab\n"}
+CELLS = {"plain": "x" * 8, "quoted": 'a ""b"",', "lines": '7,""x""\n', "semicolons": "a;b\n"}
 
 
 @pytest.mark.parametrize(("name", "before"), [("a.csv", 0), ("a.csv.gz", 1), ("utf-16.csv", 1)])
 @pytest.mark.parametrize("kind", CELLS)
 def test_an_oversized_cell_is_one_dead_letter(tmp_path, kind, name, before):
+    csv.field_size_limit(131_072)  # as in a new process
     cell = CELLS[kind] * 100_000 if kind == "plain" else f'"{CELLS[kind] * 100_000}"'
     text = "id,text\n" + "1,a\n" * before + f'2,{cell}\n3,"c"\n'
     data = text.encode("utf-16" if "16" in name else "utf-8")
