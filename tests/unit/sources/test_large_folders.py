@@ -12,6 +12,7 @@ from rainband.errors import StoreError
 from rainband.nimbus.checkpointing import position_records
 from rainband.sources import FileSpout
 from rainband.sources.partitions import ListingPace, Partitions
+from rainband.sql import Query
 from rainband.topology.position_log import PositionLog, resolve_position
 from rainband.worker.checkpointing import pace
 from rainband.worker.spouts import position_saver
@@ -149,3 +150,12 @@ def test_an_unstored_position_degrades_health_until_a_retry_succeeds(cluster, tm
     cluster.kill_worker()
     cluster.advance(4)
     assert SEEN == {0: 1}
+
+
+def test_sql_sends_a_full_batch_of_files_in_order_without_waiting(cluster, tmp_path, monkeypatch):
+    monkeypatch.setattr("rainband.sql.running.reading.BATCH_FILES", 5)
+    add_files(tmp_path, range(12))
+    table = f"CREATE TABLE a (line TEXT) WITH (connector = 'file', path = '{tmp_path}', follow = true, batch_s = 3600)"
+    cluster.submit(Query(f"{table}; FROM a").topology(show=Note()))
+    cluster.advance(2)
+    assert list(SEEN.elements()) == list(range(10))
