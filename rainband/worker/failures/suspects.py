@@ -16,7 +16,6 @@ from typing import Final
 
 from rainband.acker.pending import ALONE, FEW, WHOLE
 from rainband.worker.failures.outage import KEYS_MAX, OUTAGE_ROWS, Outages
-from rainband.worker.flow.run_queue import Cause
 
 # What becomes of a failed try
 UNSHARED: Final = 0  # it did not fail behind a batch step
@@ -73,7 +72,7 @@ class Suspects:
             row.batch_limit = WHOLE
         return row.batch_limit
 
-    def record_failure(self, message_id: object, why: Cause, acked: int, now: float) -> int:
+    def record_failure(self, message_id: object, why: tuple[int, int, str], acked: int, now: float) -> int:
         """Return what becomes of a try that has failed or timed out. The spout has completed `acked` rows."""
         task, successes, error = why
         if task == 0:  # no bolt is known, so all of them count as one
