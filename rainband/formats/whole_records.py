@@ -15,6 +15,15 @@ class RecordRow(tuple[Any, ...]):
     record: dict[Any, Any]
     original: Mapping[Any, Any]
 
+    def unconverted(self) -> dict[Any, Any]:
+        """The record with its original values, except those that pydantic would misread, such as "1.234" for 1234."""
+        record = dict(self.record)
+        for key in record.keys() & self.original.keys():
+            kind, given = record[key].__class__, self.original[key]
+            if not accepts(kind, given) or _adapter_of(kind).validate_python(given) == record[key]:
+                record[key] = given
+        return record
+
 
 def has_before_validator(model: Any) -> bool:
     """Whether a pydantic model has code that gets a record before its fields do."""

@@ -200,6 +200,22 @@ def test_values_are_converted_or_left_to_the_validator_but_never_guessed():
     assert "1.234" in str(ambiguous)
 
 
+class Monthly(BaseModel):
+    day: date
+    price: float
+    unit_count: int = 0
+
+    @model_validator(mode="before")
+    @classmethod
+    def first_of_month(cls, record):
+        return record | {"day": record["day"][:8] + "01"}
+
+
+def test_a_validator_that_needs_text_gets_it_and_the_rest_keeps_its_meaning():
+    decoder = CsvDecoder(Csv(delimiter=";", decimal=","), "day;price;Unit Count", Fields(of=Monthly), None)
+    assert decoder.decode([b"2026-03-04;1.234;2"]) == [(date(2026, 3, 1), 1234.0, 2)]
+
+
 class Parcel(msgspec.Struct):
     item: str
     version: int = 0
