@@ -302,16 +302,18 @@ def test_a_subclass_decodes_for_itself(broker, cluster):
     assert (kept(running), running.statistics().dead_letters) == ([(1, 2.0, [0])], 0)
 
 
-def test_a_leader_that_is_not_ready_is_a_problem_only_if_that_lasts():
+@pytest.mark.parametrize("code", ["NOT_LEADER_FOR_PARTITION", "FENCED_LEADER_EPOCH", "_TRANSPORT"])
+def test_a_leader_that_is_not_ready_is_a_problem_only_if_that_lasts(code):
     is_ready, problems = [False] * 10 + [True, False], []
 
     def look():
         if not is_ready.pop(0):
-            raise KafkaException(KafkaError(KafkaError.NOT_LEADER_FOR_PARTITION))
+            raise KafkaException(KafkaError(getattr(KafkaError, code)))
 
     settings = {"bootstrap.servers": "", "group.id": "shop", "log_level": 0}
     watcher = Watcher(settings.copy, Subscription(["orders"], None, EARLIEST, 1), (), bool)
     watcher._look, watcher.stopped.wait = look, lambda seconds: problems.append(watcher.problem) or not is_ready
+    watcher.looks = int(code == "_TRANSPORT")  # before the first answer, it means a wrong address
     watcher.run()
     assert [looks for looks, problem in enumerate(problems) if problem] == [10]
 
