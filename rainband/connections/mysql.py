@@ -9,6 +9,7 @@ from urllib.parse import parse_qsl, unquote, unquote_to_bytes
 
 from rainband import UsageError
 from rainband.connections.addresses import TIMEOUT_S, Address, Server, System, tls_files
+from rainband.connections.keepalive import limit_silence
 
 MYSQL = System("MySQL", ("mysql", "mariadb"), "pymysql", "mysql")
 ANSWER_TIMEOUT_S = 30
@@ -66,6 +67,7 @@ class Connection:
                 read_timeout=ANSWER_TIMEOUT_S,
                 write_timeout=ANSWER_TIMEOUT_S,
             )
+        limit_silence(self.client._sock)
         self.run(SESSION[1])
         self.version: str = self.run("SELECT VERSION()")[0][0]
 

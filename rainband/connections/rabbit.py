@@ -10,6 +10,7 @@ from typing import Any
 from rainband.connections.addresses import TIMEOUT_S, Server
 
 ANSWER_S = 30
+HEARTBEAT_S = 60  # RabbitMQ's default
 OTHER_PROTOCOL = {"IncompatibleProtocolError", "FrameTooLargeError"}
 
 
@@ -23,6 +24,8 @@ class RabbitConnection:
         parameters = pika.URLParameters(server.url)
         parameters.virtual_host = parameters.virtual_host or "/"  # for amqp://host//, as Celery's users write it
         parameters.stack_timeout = TIMEOUT_S
+        if parameters.heartbeat is None:  # without heartbeats, a spout would not notice a vanished host
+            parameters.heartbeat = lambda _, proposed_s: proposed_s or HEARTBEAT_S
         if most := getattr(parameters, "MAX_INBOUND_MESSAGE_BODY_SIZE_LIMIT", 0):
             parameters.max_inbound_message_body_size = most  # or a large message would end each new connection
         if server.has_tls:

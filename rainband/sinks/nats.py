@@ -117,7 +117,7 @@ class Publisher:
                 reason = error.get("description") or self.nats.last_error or "no stream has acknowledged it"
                 problems.append(f"cannot publish to {message.route}: {reason}")
         if problems:
-            raise self.server.failure(problems[0])
+            raise self.nats.failure(problems[0])
 
     async def _publish(self, messages: Sequence[Message], outcome: Outcome) -> dict[int, bytes]:
         """Return the replies by position, once all have come or they have stopped coming."""

@@ -148,7 +148,9 @@ class RedisSink(TableSink):
         try:
             parts = encode_batch(tups, self._parts) or [[]]  # without rows, the number of the batch is still stored
             if batch.previous and not self._has_written(Batch(batch.previous)):
-                self._report_lost_rows(self.context)
+                self._connected().run(("HDEL", BATCHES, ""))  # a replica, which may only be lagging, refuses this
+                if not self._has_written(Batch(batch.previous)):  # it may have been promoted just now
+                    self._report_lost_rows(self.context)
             if truncates:
                 for names in filter(None, self._hashes()):
                     keys = [BATCHES, *names]

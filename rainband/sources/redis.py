@@ -17,7 +17,17 @@ from rainband.formats import Format
 from rainband.formats.fields import Decoded
 from rainband.sources.contract import Block, Reader, SourceContext
 from rainband.sources.messages import MessageSource, MessageSpout, Metadata, Trickle, text_or_bytes, when_readable
-from rainband.sources.redis_identity import Extent, Kinship, Marks, id_in, kinship, mark_of, order, pairs
+from rainband.sources.redis_identity import (
+    Extent,
+    Kinship,
+    Marks,
+    id_in,
+    kinship,
+    mark_of,
+    may_be_lagging,
+    order,
+    pairs,
+)
 from rainband.sources.spout import Model
 
 BEGINNING = "0-0"
@@ -155,6 +165,7 @@ class StreamReader(Reader):
         self.trickle = Trickle()
         self.bell = StreamBell(self.redis)
         self.info = ("XINFO", "STREAM", stream)
+        self.verified_on = -1  # the number of the last connection on which the stream had reached the position
         try:
             if self.redis.run(("TYPE", stream)) != [b"stream"]:
                 source.awaited.add(stream)
@@ -180,8 +191,11 @@ class StreamReader(Reader):
             self.ended = self.source.ends
             return ()
         if (change := kinship(known, found, last, extent)) is not Kinship.SAME:
+            if self.verified_on != self.redis.connects and may_be_lagging(known, found, last, extent):
+                self._refuse_replica(last)
             self._follow(change, extent)
             return self.read(limit)
+        self.verified_on = self.redis.connects
         count = self._count_before(extent)
         if count is not None:
             count += len(entries)
@@ -216,6 +230,14 @@ class StreamReader(Reader):
     def close(self) -> None:
         self.bell.close()
         self.redis.close()
+
+    def _refuse_replica(self, last: str) -> None:
+        """Raise ConnectionError if the server is a replica, or has just caught up. HELLO needs no permission."""
+        hello, info = self.redis.replies([("HELLO", 2), self.info])
+        is_replica = isinstance(hello, list) and dict(pairs(hello)).get(b"role") == b"replica"
+        if is_replica or (isinstance(info, list) and order(Extent.of(info).last) >= order(last)):
+            problem = f"it is a replica that has not caught up with {self.stream} entry {last}"
+            raise self.redis.server.failure(f"{problem}. If this lasts, check whether its primary has lost entries")
 
     def _first_position(self) -> tuple[str, int | None]:
         extent, begin = Extent.of(*self.redis.run(self.info)), self.source.begin

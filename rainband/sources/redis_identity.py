@@ -75,6 +75,12 @@ def kinship(known: Marks, found: Marks, last: str, extent: Extent) -> Kinship:
     return Kinship.SAME
 
 
+def may_be_lagging(known: Marks, found: Marks, last: str, extent: Extent) -> bool:
+    """Whether the stream ends before the reader's position, and none of its entries contradicts what was read."""
+    is_contradicted = any(was and now and was != now for was, now in zip(known, found, strict=True))
+    return order(extent.last) < order(last) and not is_contradicted
+
+
 def mark_of(entry: Entry | None) -> str:
     return f"{entry[0].decode()} {crc32(b' '.join(entry[1])):x}" if entry else ""
 

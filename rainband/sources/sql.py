@@ -236,6 +236,7 @@ class GrowingReader(QueryReader):
         self.identity: dict[str, str] = dict(position[2]) if position and position[2:] else {}
         self.recent: deque[bytes] = deque(maxlen=RECENT_ROWS)  # digests of the rows before the position
         self.reported: Any = None
+        self.awaits_replica = False
         self.late: LateCommits | None = None
         self.has_told_of_null = self.has_told_of_change = False
         self.start_over = f"To read them, start over with --replace --drop-state {source.context.task.component}"
@@ -300,7 +301,7 @@ class GrowingReader(QueryReader):
     def _check_unread(self, connection: Any, value: Sequence[Any]) -> None:
         """Now and then, report the rows that polling has passed by."""
         context, late, name = self.source.context, self.late, self.source.growing[0]
-        if late is None or context.now() < late.due_at:
+        if late is None or self.awaits_replica or context.now() < late.due_at:
             return
         rows = self._select(connection, late.floor, False, len(late.watched) + PAGE_ROWS, before=value)
         if missed := late.unread(map(self._value, self.dialect.values(rows)), context.now()):
@@ -347,11 +348,30 @@ class GrowingReader(QueryReader):
             for row in before:
                 last, is_known = self._value(row)[: len(value)], _digest(row) in self.recent
                 if changed or not (is_known or last in (value, self.reported)):
+                    if not rows and self._await_replica(connection, value, identity, changed):
+                        return
                     self.reported = last
                     why = f"{changed[0]} is another one" if changed else f"the query now ends at {last[0]}"
                     problem = f"{why}, and lacks the last row that was read. New rows up to {value[0]} are skipped"
                     self.source.context.report_gap(f"{problem}. {self.start_over}")
         self.identity = identity or self.identity
+        self.awaits_replica = False
+        if is_found or rows:
+            connection.info["reached_position"] = True
+
+    def _await_replica(
+        self, connection: Any, value: Sequence[Any], identity: dict[str, str], changed: list[str]
+    ) -> bool:
+        """Return whether a server that ends before the position may only be lagging, and say so once."""
+        server_marks = {name for name in identity if not name.startswith("the table ")}
+        if server_marks.isdisjoint(changed) and (connection.info.get("reached_position") or (server_marks and changed)):
+            return False  # the same server has lost rows, or replaced a table
+        was_waiting = self.awaits_replica
+        self.awaits_replica = self.dialect.is_replica(connection)
+        if self.awaits_replica and not was_waiting:
+            notice = f"the server is a replica that has not caught up with {self.source.growing[0]} {value[0]}"
+            self.source.context.task.report_notice(f"{notice}. If this lasts, check whether its primary was restored")
+        return self.awaits_replica or was_waiting  # it may have been promoted since the query, so poll once more
 
     def _before(self, connection: Any, value: Sequence[Any], limit: int) -> list[Any]:
         return self.dialect.values(self._select(connection, value, False, limit, backwards=True))

@@ -37,6 +37,7 @@ class Dialect:
     """For one reader. With `exact`, values that Python's types would change stay text."""
 
     IDENTITY: Sequence[str] = ()  # queries for names and marks. They get the words of the user's query
+    IS_REPLICA = ""
 
     def __init__(self, engine: Engine, query: Any, exact: bool) -> None:
         self.engine = engine
@@ -99,6 +100,16 @@ class Dialect:
                 self.begin(connection)
         return found
 
+    def is_replica(self, connection: Connection) -> bool:
+        try:
+            return bool(self.IS_REPLICA and connection.exec_driver_sql(self.IS_REPLICA).scalar())
+        except sql.exc.DBAPIError as error:  # the server only speaks this protocol
+            if error.connection_invalidated:
+                raise
+            connection.rollback()
+            self.begin(connection)
+            return False
+
 
 class Sqlite(Dialect):
     def begin(self, connection: Connection) -> None:
@@ -111,6 +122,7 @@ class Sqlite(Dialect):
 
 
 class Postgres(Dialect):
+    IS_REPLICA = "SELECT pg_is_in_recovery()"
     IDENTITY = (
         """SELECT 'the server or its timeline', system_identifier || '/' || CASE WHEN pg_is_in_recovery()
             THEN lpad(upper(to_hex(timeline_id)), 8, '0') ELSE left(pg_walfile_name(pg_current_wal_lsn()), 8) END
@@ -149,6 +161,7 @@ class MariaDb(Dialect):
     """It sends a TIMESTAMP as a local time, which happens twice when summer time ends. So the statement also selects
     each as seconds since 1970. `columns` are those without these, and `timestamps` their places."""
 
+    IS_REPLICA = "SHOW VARIABLES WHERE Variable_name IN ('read_only', 'innodb_read_only') AND Value <> 'OFF'"
     IDENTITY = (
         "SHOW VARIABLES WHERE Variable_name IN ('server_uid', 'server_uuid')",
         """SELECT CONCAT('the table ', table_name), create_time FROM information_schema.tables

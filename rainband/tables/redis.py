@@ -75,7 +75,7 @@ class RedisTable(ServerTable):
             replies = redis.replies([("HGETALL", name) for name in names.values()])
             for reply in replies:
                 if isinstance(reply, Exception) and not str(reply).startswith("WRONGTYPE"):
-                    raise redis.server.failure(reply)
+                    raise redis.failure(reply)
         except ConnectionError as error:
             self.cleanup()
             raise TableUnavailable(f"the table {self.name} cannot be read: {error}") from None

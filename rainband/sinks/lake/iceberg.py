@@ -21,7 +21,6 @@ import msgspec
 import pyarrow as arrow
 from pyarrow import compute
 from pyiceberg import expressions, transforms
-from pyiceberg.catalog import load_catalog
 from pyiceberg.exceptions import CommitFailedException, NoSuchNamespaceError, NoSuchTableError
 from pyiceberg.io import pyarrow as pyiceberg_arrow
 from pyiceberg.io.pyarrow import (
@@ -35,10 +34,10 @@ from pyiceberg.schema import index_by_id
 from pyiceberg.table.snapshots import Operation
 from pyiceberg.table.update import AssertTableUUID
 from pyiceberg.types import BooleanType, TimeType
-from sqlalchemy.exc import DBAPIError
 
 from rainband import Batch, UsageError
 from rainband.sinks.folders import ArrowFolder, Folder, folder_at
+from rainband.sinks.lake.iceberg_catalogs import open_catalog
 from rainband.sinks.lake.iceberg_checks import check_files, check_metadata, takes_names
 from rainband.sinks.lake.iceberg_compaction import FILES_STEP, small_files
 from rainband.sinks.lake.iceberg_snapshots import (
@@ -95,14 +94,6 @@ def _with_old_pages(options_of: Callable[[Any], dict[str, Any]]) -> Callable[[An
 ArrowProjectionVisitor.list = _keeping_values(ArrowProjectionVisitor.list)
 ArrowProjectionVisitor.map = _keeping_values(ArrowProjectionVisitor.map)
 pyiceberg_arrow._get_parquet_writer_kwargs = _with_old_pages(pyiceberg_arrow._get_parquet_writer_kwargs)
-
-
-def open_catalog(name: str, settings: Mapping[str, str]) -> Any:
-    """Tasks that start together race to create each of the two tables of a SQL catalog."""
-    for _ in range(2):
-        with suppress(DBAPIError):
-            return load_catalog(name, **settings)
-    return load_catalog(name, **settings)
 
 
 class IcebergTable:

@@ -114,6 +114,8 @@ class NatsReader(Reader):
         if info is None:
             self.source.was_missing = True
             raise self.nats.server.failure(f"there is no stream '{self.stream}'. Correct its name, or create it")
+        if info["config"].get("num_replicas", 1) > 1 and not (info.get("cluster") or {}).get("leader"):
+            raise self.nats.failure(f"the stream '{self.stream}' has no leader")  # so a lagging replica has answered
         if info["config"]["retention"] != "limits":
             problem = f"the stream '{self.stream}' deletes messages once they are consumed, so it cannot replay them"
             raise UsageError(
