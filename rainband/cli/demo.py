@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 SUPERVISORS, SLOTS, WORKERS = 2, 2, 3
 KILLS = 3
 KILL_FROM, KILL_TO = 0.05, 0.8  # as shares of the lines
-WATCH_S = 0.05  # poll often while a kill is due, because the work may be finished soon
+WATCH_S = 0.05  # poll often while a kill is due or the last rows are written, because the end may be near
 STANDSTILL_S = 120.0
 TOP = 8
 TOP_S = 2.0  # finding the most frequent words scans the whole table
@@ -177,7 +177,7 @@ def _watch(running: Running, demo: DemoRun, counts: Path, kill: str | None, disp
             if statistics.drained:
                 display.progress(demo.total_lines, read_counts(counts, TOP), is_final=True)
                 return
-            if not top or clock.now() - top_at >= TOP_S:
+            if display.live is not None and (not top or clock.now() - top_at >= TOP_S):
                 top, top_at = read_counts(counts, TOP, wait_s=0.1) or top, clock.now()
             display.progress(min(statistics.acked, demo.total_lines), top)
             if demo.killed and not demo.is_whole:
@@ -188,7 +188,8 @@ def _watch(running: Running, demo: DemoRun, counts: Path, kill: str | None, disp
                 moved_at, last = clock.now(), demo.split
             elif clock.now() - moved_at > STANDSTILL_S:
                 raise NotReached(f"the count made no progress for {STANDSTILL_S:.0f} s", "Read the logs with --keep")
-            display.pause(*([WATCH_S] if demo.kills or not demo.is_whole else []))
+            is_urgent = demo.kills or not demo.is_whole or statistics.acked >= demo.total_lines
+            display.pause(*([WATCH_S] if is_urgent else []))
 
 
 def _kill(component: str, statistics: Statistics, demo: DemoRun, display: Display, clock: Clock) -> None:

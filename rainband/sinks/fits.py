@@ -163,7 +163,8 @@ def ticks(places: int, first: datetime = datetime.min, last: datetime = datetime
         return int(count)
 
     def takes(values: list[datetime]) -> bool:  # clients take a time without a zone as local, and err before 1970
-        if not all(value.tzinfo is UTC and not value.microsecond * 1000 % step for value in values):
+        offsets = {value.utcoffset() for value in values if value.tzinfo is not UTC}
+        if offsets - {timedelta(0)} or any(value.microsecond * 1000 % step for value in values):
             return False
         return min(values) >= EPOCH and max(values) <= last
 
