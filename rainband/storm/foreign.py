@@ -56,6 +56,10 @@ class ForeignBolt(MailboxBolt):
         self.keep_s = 2 * context.config["topology.message.timeout.secs"] if times_out else float("inf")
         self.forget_at = now() + self.keep_s
 
+    def _describe_real_time(self, settings: dict[str, object]) -> str:
+        has_ticks = settings.get("topology.tick.tuple.freq.secs")
+        return "it handles ticks in its own thread or process, which a step cannot wait for" if has_ticks else ""
+
     def hold(self, tup: Tuple) -> str:
         self.last_id = number = self.last_id + 1
         tup_id = str(number)

@@ -3,6 +3,7 @@
 How it works. `complete_topology` submits a topology to a LocalCluster with a virtual clock, and lets time pass until
 the topology is drained. `run_topology` does the same, with stand-ins for its sinks and external inputs. `run_bolt` does
 it with a topology of two components: a spout that emits the given rows, and the bolt instance under test.
+`drive_topology` has stand-ins too, but its input never ends: the test sends rows and moves time, step by step.
 `plugin` gives pytest the fixtures `local_cluster` and `virtual_cluster`.
 
 Invariants
@@ -25,6 +26,7 @@ if TYPE_CHECKING:
     from rainband.local.cluster import LocalCluster, LocalRunning
     from rainband.testing.bolts import BoltRun, run_bolt
     from rainband.testing.completion import Completed, complete_topology
+    from rainband.testing.driver import TopologyDriver, drive_topology
     from rainband.testing.isolation import TopologyRun, run_topology
     from rainband.testing.sinks import check_sink
     from rainband.testing.sources import check_source
@@ -37,6 +39,8 @@ _HOMES = {
     "run_bolt": "rainband.testing.bolts",
     "Completed": "rainband.testing.completion",
     "complete_topology": "rainband.testing.completion",
+    "TopologyDriver": "rainband.testing.driver",
+    "drive_topology": "rainband.testing.driver",
     "TopologyRun": "rainband.testing.isolation",
     "run_topology": "rainband.testing.isolation",
     "check_source": "rainband.testing.sources",
@@ -47,10 +51,12 @@ __all__ = [
     "Completed",
     "LocalCluster",
     "LocalRunning",
+    "TopologyDriver",
     "TopologyRun",
     "check_sink",
     "check_source",
     "complete_topology",
+    "drive_topology",
     "run_bolt",
     "run_topology",
 ]

@@ -34,6 +34,11 @@ class StreamparseBolt(ForeignBolt):
         self.ticks_sent = self.ticks_done = 0
         self.running = RunningComponent(self, self.named.kind, self.inline)
 
+    def _describe_real_time(self, settings: dict[str, object]) -> str:
+        if issubclass(self.named.kind, components.TicklessBatchingBolt):
+            return "a TicklessBatchingBolt times its batches by the real clock"
+        return "" if self.inline else super()._describe_real_time(settings)
+
     def execute_batch(self, tups: Sequence[Tuple]) -> None:
         batch, types, hold, kind = [], self.types, self.hold, components.Tuple
         for tup in tups:

@@ -1,0 +1,91 @@
+"""The stand-in for a connector in `drive_topology`. It reads a `SentLog`: see `testing/sent_rows.py`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from typing import Any
+
+from rainband import TopologyContext
+from rainband.formats.fields import Decoded
+from rainband.sources.contract import Block, Reader, Source, SourceContext
+from rainband.sources.deletions import Deletions, Tombstone
+from rainband.sources.iterables import AsTheyAre
+from rainband.sources.spout import SourceSpout
+
+NO_TASK: Any = None
+
+
+class SentSource(Source, Reader):
+    """A source with one partition, and its reader. `decode(record, timestamp)` replaces the spout's decoder."""
+
+    _keeps_backlog = False  # so bad rows are dead-lettered, and do not wait for a deploy
+
+    def __init__(self, log: Any, decode: Callable[[Any, float], Decoded] | None = None) -> None:
+        self.log = log
+        self.decode = decode
+
+    def partitions(self) -> list[str]:
+        self.ends = not self.is_own("0")  # the other tasks must not hold the watermark back
+        return ["0"]
+
+    def open(self, partition: str, position: Any) -> Reader:
+        self.position = self.log.position = position or 0
+        return self
+
+    def read(self, limit: int) -> Block | tuple[()]:
+        if not self.lag():
+            return ()
+        number = self.position
+        _, record, timestamp = self.log.read()
+        self.position = self.log.position
+        return Block(
+            records=[record],
+            decoder=lambda _: [self.decode_again(record, timestamp)],
+            origin=lambda _: f"sent row {number}",
+            ids=lambda: [number],
+            state=lambda _: timestamp,
+        )
+
+    def decode_again(self, raw: Any, state: Any) -> Decoded:
+        return self.decode(raw, state) if self.decode else self.context.decoder.mappings([raw])[0]
+
+    def lag(self) -> int:
+        return int(self.log.unread)
+
+
+class SentSpout(SourceSpout):
+    """Converts, dates and dead-letters records as the `real` spout would, which is never opened."""
+
+    def __init__(self, real: Any, log: Any) -> None:
+        super().__init__(SentSource(log, self.decode))
+        self.real = real
+        self.decoder = real.source_context(NO_TASK).decoder
+        self.is_whole = isinstance(self.decoder, AsTheyAre)
+        self.deletions = real.as_table(False)[1] or Deletions()
+        self.marks_tombstones = getattr(real, "_marks_tombstones", False)
+
+    def source_context(self, task: TopologyContext, without: Collection[str] = ()) -> SourceContext:
+        self.decoder = self.real.source_context(task).decoder
+        return SourceContext(task, self.decoder)
+
+    def find_missing(self, record: Mapping[str, Any], fields: Sequence[str]) -> list[str]:
+        """Return the required fields that `record` lacks."""
+        if self.deletions.kind_of(record.__getitem__):
+            return ["key"] if self.marks_tombstones and "key" not in record else []
+        decoded = self.decoder.fields
+        places = zip(decoded.read, decoded.places_in(list(record)), strict=True)
+        missing = [field.name for field, place in places if field.is_required and not place]
+        return missing + [name for name in fields if name not in decoded.names and name not in record]
+
+    def decode(self, record: Mapping[str, Any], timestamp: float) -> Decoded:
+        self.real.written_at = timestamp
+        values = dict(record)
+        if self.deletions.kind_of(record.__getitem__):
+            if self.marks_tombstones:
+                values |= dict.fromkeys(self.deletions.value_fields, Tombstone(record.get("key")))
+        elif not self.is_whole:
+            row: Decoded = self.decoder.mappings([record])[0]
+            if not isinstance(row, tuple):
+                return row
+            values.update(zip(self.decoder.fields.names, row, strict=True))
+        return tuple(map(values.get, self.default_fields()))
