@@ -15,6 +15,7 @@ from rainband.cli.failures import labelled
 from rainband.cli.output import one_line, print_json, print_note, print_text
 from rainband.errors import NeedsConsent, UsageError
 from rainband.metrics.health import lateness_setting
+from rainband.metrics.next_step import choose_next_step
 from rainband.records.letters import EVICTION_ADVICE
 
 if TYPE_CHECKING:
@@ -76,9 +77,12 @@ def dead_letters_command(
         print_json(stored)
     else:
         advice = advice_for_all(running, component) if late else []
-        components = running.statistics().components.values()
+        now = running.statistics()
+        if stored.kept and not late and now.window_repair is not None:
+            advice = [labelled(choose_next_step(now, is_replaced=True).advice, now)]
+        components = now.components.values()
         unadvised = [bolt.component for bolt in components if bolt.got_replays or bolt.needs_event_time]
-        print_text("\n".join([*lines(stored, name, late, unadvised, newest), *advice]))
+        print_text("\n".join([*lines(stored, name, late, unadvised, newest, bool(advice)), *advice]))
     return 0
 
 
@@ -134,7 +138,8 @@ def replay_letters(running: Running, component: str | None, yes: bool, as_json: 
 
 
 def lines(
-    stored: StoredLetters, name: str, late: bool, unadvised: Container[str] = (), newest: bool = False
+    stored: StoredLetters, name: str, late: bool, unadvised: Container[str] = (), newest: bool = False,
+    has_advice: bool = False,
 ) -> Iterator[str]:
     """The lines of text for people. How late a row was says nothing at the `unadvised` components."""
     for letter in stored.letters:
@@ -157,7 +162,7 @@ def lines(
         parts.append(f"the {which} {len(stored.letters):,} are shown (see --limit and --json)")
     if stored.evicted:
         parts.append(f"{counted(stored.evicted, 'older row')} evicted (see topology.dead.letters.max.bytes)")
-    if stored.kept and not late:
+    if stored.kept and not late and not has_advice:
         parts.append(f"once the code is fixed: rainband dead-letters {name} --replay")
     yield "; ".join(parts)
     if stored.evicted and not late:

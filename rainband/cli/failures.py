@@ -124,7 +124,7 @@ class FirstErrors:
             for_waiting = component.advice if component.held_up else ""  # ordinary retries end by themselves
             if component.outage and (component.advice or component.retry_error):
                 check = choose_check(component.outage_kind)
-                for_waiting = f"{describe_waiting(component)} {check} {component.advice}".strip()
+                for_waiting = f"{describe_waiting(component, statistics)} {check} {component.advice}".strip()
             elif for_waiting and component.retry_error and name in self.by_component:
                 for_waiting = f"{choose_check(self.by_component[name].code)} {for_waiting}"
             for error, advice in (

@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping, Sequence
 
 from rainband.checkpoints.source_changes import describe_start
-from rainband.topology.components import Sink, can_seek
+from rainband.topology.components import Bolt, Sink, StatefulBolt, can_seek
 from rainband.topology.delivery import AT_LEAST_ONCE, delivery_of, is_at_least_once
 from rainband.topology.graph import Topology
 from rainband.topology.plan import ComponentPlan, Plan
+from rainband.topology.slips import user_classes
 from rainband.topology.spout_acks import acks_when_processed
 from rainband.topology.streams import DEAD_LETTERS
 
@@ -45,6 +46,8 @@ def report_guarantee(
     guarantee = "exactly once" if topology.plan.has_state and not (has_early_sink or repeats) else "at least once"
     of_state = "; state stays exactly once" if has_early_sink and not repeats else ""
     report(f"guarantee: {guarantee}, as far as the spouts and sinks allow it{of_state}")
+    if (guarantee == "exactly once" or of_state) and (plain := find_plain_bolts(topology)):
+        report(f"ordinary attributes are not saved in {', '.join(plain)}; to keep a value, use State in a StatefulBolt")
     for line in promises(topology, spouts, starts, unread):
         report(line)
     return {
@@ -54,6 +57,15 @@ def report_guarantee(
         "starts": starts,
         "unread_dead_letters": unread,
     }
+
+
+def find_plain_bolts(topology: Topology) -> list[str]:
+    """Return the user's own bolts that have no managed state, and are not sinks."""
+    return [
+        name
+        for name, bolt in sorted(topology.components.items())
+        if isinstance(bolt, Bolt) and not isinstance(bolt, StatefulBolt | Sink) and user_classes(bolt)
+    ]
 
 
 def unread_dead_letters(plan: Plan) -> list[str]:

@@ -52,7 +52,9 @@ def wait_for_workers(
     Raises NotReached after `timeout_s`, and earlier if there are too few slots, or if a worker keeps crashing.
     """
     from rainband.client.running import crash_loop
+    from rainband.metrics.crashes import find_fatal_error
     from rainband.metrics.diagnosis import how_to_add_slots
+    from rainband.metrics.next_step import choose_next_step
 
     first_errors = FirstErrors(report, tuple(announced))
 
@@ -63,11 +65,11 @@ def wait_for_workers(
         first_errors.update(running, statistics)
         if crashes := crash_loop(statistics):
             errors = running.errors()
-            why = describe_error(errors[-1], labels=statistics.labels) if errors else crashes
-            undo = f". To undo the deploy: rainband rollback {running.name}" if running.versions()[1:] else ""
+            error = find_fatal_error(statistics, errors) or next(reversed(errors), None)  # older workers mark none
+            why = describe_error(error, labels=statistics.labels) if error else crashes
             raise NotReached(
                 f"{running.name} keeps crashing: {why}",
-                f"See: rainband errors {running.name} -v. Correct it, then use submit --replace{undo}",
+                f"{choose_next_step(statistics, error).advice} See: rainband errors {running.name} -v",
             )
         return placed(statistics) and statistics.workers_running == statistics.workers_wanted
 

@@ -296,7 +296,7 @@ class Deploy:
             failure = error.message
         if options.verify_s is None:
             if old_plan is not None:
-                point_to_rollback(running, self.output.warn, with_state=self.adjustments.skip_unloadable)
+                point_to_rollback(running, self.output.warn)
             return 0
         if not failure:
             failure, blamed = watch(running, options.verify_s)

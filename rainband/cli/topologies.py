@@ -81,15 +81,17 @@ def _row(topology: TopologySummary) -> dict[str, object]:
 def _look(client: Client, topology: TopologySummary) -> tuple[Health, str] | None:
     """Its health, and why its workers keep crashing: the last error, how they exited, or '' if they do not."""
     from rainband.client.running import attributed, crash_loop
+    from rainband.metrics.crashes import find_fatal_error
 
     try:
         running = client.topology(topology.name)
         now = running.statistics()
         cause = crash_loop(now) if topology.workers_running < topology.workers else ""
-        errors = running.errors()[-1:] if cause else ()
+        errors = running.errors() if cause else ()
     except TopologyNotFound:  # it was killed since the list was made
         return None
-    return now.health, next(map(attributed, errors), cause)
+    error = find_fatal_error(now, errors) or next(reversed(errors), None)  # older workers mark none
+    return now.health, attributed(error) if error else cause
 
 
 def _cells(topology: TopologySummary, crashing: bool) -> tuple[object, ...]:

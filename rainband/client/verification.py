@@ -45,6 +45,12 @@ def idle_bolts(now: Statistics) -> list[str]:
     return sorted([name for name, one in now.components.items() if one.kind == "bolt" and not one.executed])
 
 
+def find_unclosed_windows(now: Statistics) -> list[str]:
+    """Return the bolts with windows of which none has closed, so that nothing is known about their results."""
+    bolts = [bolt for bolt in now.components.values() if bolt.has_windows]
+    return sorted([bolt.component for bolt in bolts if not (bolt.windows_succeeded or bolt.windows_failed)])
+
+
 def count_rows(findings: Iterable[Finding]) -> int:
     return sum(finding.rows for finding in findings)
 
@@ -95,9 +101,14 @@ def share_of(letters: int, component: ComponentStatistics) -> float:
     return letters / max(letters, rows)
 
 
+def find_blamed(now: Statistics) -> list[Finding]:
+    """Return the findings that blame the deploy. A Nimbus before 0.11.0 marks them only with a rollback."""
+    return [finding for finding in now.health.findings if finding.blames_deploy or finding.rollback_to]
+
+
 def worst_blame(now: Statistics, earlier: list[Finding]) -> list[Finding]:
     """The findings that health blames on the deploy `now`, or the `earlier` ones if those had more rows."""
-    return max([finding for finding in now.health.findings if finding.rollback_to], earlier, key=count_rows)
+    return max(find_blamed(now), earlier, key=count_rows)
 
 
 def watch(running: Running, seconds: float) -> tuple[str, list[Finding]]:

@@ -13,8 +13,8 @@ from math import inf
 
 import msgspec
 
-from rainband.error_kinds import SERVICE
 from rainband.metrics import proofs, retry_advice
+from rainband.metrics.crashes import find_crashing_worker
 from rainband.metrics.diagnosis import (
     FAILS,
     FAILS_MIN,
@@ -26,26 +26,22 @@ from rainband.metrics.diagnosis import (
     sentence,
     still_loading,
 )
+from rainband.metrics.incidents import FAILURES, explain_errors
 from rainband.metrics.memory import of_memory, of_memory_kills
-from rainband.metrics.new_errors import Deploy
+from rainband.metrics.next_step import find_failed_windows
 from rainband.metrics.proofs import degraded, failing
 from rainband.metrics.proofs import rows as rows
 from rainband.metrics.releases import find_mixed_releases
-from rainband.metrics.row_safety import with_row_safety
 from rainband.metrics.terms import USUAL_TERMS, Terms
 from rainband.metrics.trends import MANY_ROWS, STUCK_S, Lately, Trend
-from rainband.records.health import Finding, Health, Verdict, see, text_of
-from rainband.records.heartbeats import ErrorRecord, WorkerHeartbeat, WorkerState
+from rainband.records.health import Finding, Health, Verdict, see
+from rainband.records.heartbeats import WorkerHeartbeat, WorkerState
 from rainband.records.placement import TopologyStatus
 from rainband.records.statistics import Cause, ComponentStatistics, Diagnosis, Statistics
 
-CRASHES_MIN = 2  # restarts of a worker that is down again
 CRASH_LOOP = 3  # recent restarts, even if all workers run at this moment
 SOME_FAIL = 0.05  # of the tuples
 STOPS_ALL = {"failed", "silent", "crash_loop", "missing_workers", "stuck", "no_checkpoint"}
-FAILURES = {"tuples_fail", "trees_fail", "dead_letters"}
-FROM_ERRORS = {*FAILURES, "stuck", "source_down", "held_up"}
-RETRIES_S = 300.0  # from the error of a row to its dead letter
 # For each kind of failed proof, the kinds of findings that explain it, besides those that stop everything.
 EXPLAINED_BY = {
     "tuples_fail": FAILURES,
@@ -81,6 +77,7 @@ def with_health(
         findings += given_up(now, component, lately.of(name))
     if not any(found.kind == "dead_letters" for found in findings):
         findings += given_up_before(now, lately)
+    findings += of_windows(now)
     if write_error:
         text = sentence(f"Checkpoints are failing because {write_error}")
         cure = "Free up space or repair the storage. Checkpoints will then resume without data loss."
@@ -126,91 +123,6 @@ def rank(finding: Finding) -> tuple[bool, bool, bool, float]:
     return not is_failing, finding.kind == "trees_fail", finding.kind != "broken_link", -size
 
 
-def explain_errors(findings: Sequence[Finding], now: Statistics, lately: Lately, terms: Terms) -> Iterator[Finding]:
-    """Add each error to the first finding that it explains. If it began with the last deploy, offer the rollback."""
-    # An exception says more than the spout's report that it gave up the row.
-    unnamed = sorted(lately.errors, key=lambda error: (not error.code, -error.count))
-    blamed: list[ErrorRecord] = []
-    for finding in findings:
-        causes = [error for error in unnamed if may_cause(error, finding, now, terms.has_state)]
-        recent = [error for error in causes if error.at > lately.wall - RETRIES_S]
-        # One with `rows` is about the last minute, and an error that has stopped does not explain that.
-        new_errors = [error for error in (recent if finding.rows else causes) if error.is_new]
-        if lately.deploy and new_errors and (new_errors[0].code or not blamed):
-            blamed += new_errors
-            explained = with_rollback(finding, new_errors[0], lately.deploy, now)
-        elif lately.deploy and finding.kind == "dead_letters" and finding.component in lately.silent_failures:
-            explained = with_rollback(finding, None, lately.deploy, now)
-        else:
-            explained = with_window_repair(finding, now)
-        raised = [error for error in recent if error.traceback and not lately.of(finding.component).timed_out]
-        newest = max(raised, key=lambda error: error.at, default=None)
-        unnamed = [error for error in unnamed if error not in blamed and error is not newest]
-        yield with_row_safety(explained, now, terms, newest)
-
-
-def describe_new_error(error: ErrorRecord, finding: Finding, now: Statistics) -> str:
-    where = f" in `{error.component}`" if error.component in now.components.keys() - {finding.component} else ""
-    message = retry_advice.shorten_error(error.error)
-    named = "" if message in finding.text else f": {message}"
-    return f"This error{where} began with the last deploy{named}"
-
-
-def with_rollback(finding: Finding, error: ErrorRecord | None, deploy: Deploy, now: Statistics) -> Finding:
-    """Blame the deploy. The rollback replaces the advice on retries, unless a service may really be down."""
-    blame = describe_new_error(error, finding, now) if error else "This began with the last deploy"
-    may_be_outage = error is not None and error.code == SERVICE
-    hint = finding.hint or see("errors", now.name)
-    doubt = retry_advice.CHECK_SERVICE if may_be_outage else ""
-    options = hint.advice if may_be_outage else ""
-    if not doubt and 0 < finding.rows < MANY_ROWS:  # the previous version may never have met such a row
-        doubt = "With so few failures, the cause may also be bad input."
-    repair = now.window_repair
-    if repair is not None and repair.rollback_to and not repair.is_fixed:
-        advice = f"{doubt} {repair.advice}"
-        finding = msgspec.structs.replace(finding, rollback_to=repair.rollback_to, rollback_with_state=True)
-    else:
-        with_state = deploy.needs_old_state
-        command = f"rainband rollback {now.name}" + (f" --with-state --to {deploy.rollback_to}" if with_state else "")
-        advice = f"Deploy a fix, or undo the deploy ({command})."
-        if doubt:
-            advice = f"{doubt} If the deploy is the cause, undo it ({command})."
-        if repair is not None and not repair.rollback_to and is_about_replays(finding, now):
-            advice += f" {repair.advice}"
-        finding = msgspec.structs.replace(finding, rollback_to=deploy.rollback_to, rollback_with_state=with_state)
-    hint = msgspec.structs.replace(hint, advice=f"{advice.strip()} {options.strip()}".strip())
-    return msgspec.structs.replace(finding, text=sentence(f"{finding.text} {blame}"), cure=text_of(hint), hint=hint)
-
-
-def with_window_repair(finding: Finding, now: Statistics) -> Finding:
-    """Add what becomes of closed windows to a finding that does not blame the last deploy."""
-    repair = now.window_repair
-    if repair is None or finding.hint is None or not is_about_replays(finding, now):
-        return finding
-    if finding.kind == "late_rows" and not repair.rollback_to:  # its own advice has explained them
-        return finding
-    hint = msgspec.structs.replace(finding.hint, advice=f"{finding.hint.advice} {repair.advice}".strip())
-    return msgspec.structs.replace(finding, cure=text_of(hint), hint=hint)
-
-
-def is_about_replays(finding: Finding, now: Statistics) -> bool:
-    """Whether its rows may be late when they are replayed, or already were."""
-    if finding.kind == "late_rows":
-        return now.components[finding.component].got_replays
-    return finding.kind == "dead_letters" and bool(now.components[finding.component].replays_late_for)
-
-
-def may_cause(error: ErrorRecord, finding: Finding, now: Statistics, has_state: bool) -> bool:
-    """Whether a finding is about the calls that raise this error."""
-    if finding.kind in ("failed", "crash_loop"):
-        return True
-    if finding.kind not in FROM_ERRORS or (finding.kind == "dead_letters" and not finding.rows):  # not this version's
-        return False
-    # Without state, the spout gives up the rows that its bolts fail.
-    is_for_bolts = not has_state and finding.kind in FAILURES and now.components[finding.component].kind == "spout"
-    return error.component == finding.component or (is_for_bolts and error.component in now.components)
-
-
 def explains(known: Finding, unproved: Finding) -> bool:
     """Whether a failed proof would add nothing to a known finding. It is never hidden behind a milder one."""
     if known.verdict is Verdict.FAILING and known.kind in STOPS_ALL:
@@ -223,9 +135,16 @@ def explains(known: Finding, unproved: Finding) -> bool:
 
 def crash_loop(now: Statistics) -> str:
     """Why a worker that has been restarted more than once is down again, or '' if there is no such worker."""
-    down = [w for w in now.workers if w.note and w.restarts >= CRASHES_MIN and w.state is not WorkerState.RUNNING]
-    down = [worker for worker in down if not worker.loading or worker.failures >= CRASHES_MIN]
-    return max(down, key=lambda worker: worker.restarts).note if down else ""
+    worker = find_crashing_worker(now)
+    return worker.note if worker else ""
+
+
+def of_windows(now: Statistics) -> Iterator[Finding]:
+    """Bolts whose closed windows have all failed. That is never failing, because the first may just have a bad key."""
+    for name, count in find_failed_windows(now).items():
+        if now.components[name].stored_dead_letters or now.components[name].retrying:
+            text = f"Every closed window of `{name}` has failed ({count:,} so far)."
+            yield degraded("windows_fail", text, see("errors", now.name, name), name)
 
 
 def of_failure(now: Statistics) -> Iterator[Finding]:

@@ -84,6 +84,7 @@ class Lately:
     errors: Sequence[ErrorRecord] = ()
     wall: float = 0.0
     silent_failures: Collection[str] = ()  # components whose dead letters began with the deploy, without an error
+    awaits_first_run: bool = False  # see `TopologySummary`
 
     def of(self, component: str) -> Trend:
         return self.trends.get(component) or Trend()

@@ -61,6 +61,8 @@ class Finding(Record, frozen=True):
     """The version to roll back to if the errors began with a deploy, or else 0."""
     rollback_with_state: bool = False
     """Whether that rollback must also restore the version's state."""
+    blames_deploy: bool = False
+    """Whether its errors began with the last deploy, even if there is no version to roll back to."""
 
     @classmethod
     def of(

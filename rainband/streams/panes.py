@@ -182,6 +182,7 @@ class PaneOperator(Operator):
                 self.bolt.push_early(self.bolt.key[0], value, start, end)
 
     def on_timer(self, at: float, name: Any) -> None:
+        self.scope.callback = "execute_window"
         partials = self.end_window(at)
         end = self.closing.window_end
         if self.repeats_window:

@@ -344,7 +344,8 @@ class SlotController:
             f"limit, `kubectl describe pod {self.supervisor.disk.memory.supervisor}` shows OOMKilled"
         )
         logger.warning("slot %d: %s", self.port, text, extra={"origin": Origin(topology_in(record.topology))})
-        self.errors.append(ErrorRecord(SYSTEM, 0, self.supervisor.host, self.port, self.supervisor.wall(), text))
+        where = SYSTEM, 0, self.supervisor.host, self.port
+        self.errors.append(ErrorRecord(*where, self.supervisor.wall(), text, is_fatal=True))
 
     def _remember(self, record: WorkerRecord | None) -> None:
         if record is None:
@@ -427,7 +428,8 @@ class SlotController:
         """Record an end that the worker itself has not explained. After a crash, wait a moment for its report."""
         text = f"worker {pid} ended: {cause}"
         words = self._end_of_log() if self.slot.topology else ""
-        record = ErrorRecord(SYSTEM, 0, self.supervisor.host, self.port, self.supervisor.wall(), text, words)
+        where = SYSTEM, 0, self.supervisor.host, self.port
+        record = ErrorRecord(*where, self.supervisor.wall(), text, words, is_fatal=True)
         self.unexplained[pid] = (due, record)
 
     def _take_unexplained(self, now: float) -> None:

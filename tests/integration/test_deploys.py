@@ -137,7 +137,7 @@ def test_deploys_are_previewed_paused_verified_and_undone(project):
             said = project.start(f"submit --replace --verify 1s --json{option}", 2, source=broken, code=code)
             assert (json.loads(said)["verified"], json.loads(said)["idle_bolts"]) == (False, ["add", "out"])
         said = project.start("submit --replace", 3, source=broken)
-        assert "To undo the deploy: rainband rollback job" in said
+        assert "(rainband rollback job)" in said
         assert "first tuple acked" not in said
 
         assert "rainband activate job" in project.run("rollback", "job", "--to", 1, "--with-state", "--inactive")

@@ -7,13 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from rainband.metrics.new_errors import Deploy, FirstSeen, fingerprints_of
+from rainband.metrics.new_errors import FINGERPRINTS_MAX, Deploy, FirstSeen, fingerprints_of
 from rainband.nimbus.entries import TopologyEntry
 from rainband.nimbus.topologies import KnownTopologies, KnownTopology
 from rainband.records.checkpoints import EVERYTHING
 from rainband.records.heartbeats import ErrorRecord
-
-FINGERPRINTS_MAX = 100  # of one component. This also limits the writes to the store
 
 
 def store_new_causes(topologies: KnownTopologies, known: KnownTopology) -> None:
@@ -22,7 +20,8 @@ def store_new_causes(topologies: KnownTopologies, known: KnownTopology) -> None:
     errors = known.reports.error_log.new_causes
     first_seen = with_errors(entry.row.errors_first_seen, errors)
     is_stored = first_seen == entry.row.errors_first_seen
-    if is_stored or topologies.try_write(entry, entry.with_row(errors_first_seen=first_seen)):
+    deploy = known.statistics.classify_errors(entry.row)
+    if is_stored or topologies.try_write(entry, entry.with_row(errors_first_seen=first_seen, deploy=deploy)):
         errors.clear()
 
 
@@ -40,6 +39,15 @@ def describe_deploy(earlier: KnownTopology, new: TopologyEntry) -> Deploy:
     elif old.row.rollback_to:  # the same code has run before, and may have met more errors then
         old_errors |= before_that
     start = new.row.start
+    previous = old.row.deploy or Deploy(0.0)
+    rollback_to = old.row.version
+    needs_old_state = start is not None and start.skips_unloadable
+    crashed: tuple[int, ...] = ()
+    if earlier.statistics.has_only_crashed(old):
+        crashed = (*previous.crashed_versions, old.row.version)
+        rollback_to = crashed[0] - 1 or rollback_to
+        needs_old_state |= previous.needs_old_state
+        old_errors |= before_that  # it had no time to meet the routine errors
     blame = earlier.statistics.blame(old, uptime_s=new.row.submitted_at - old.row.submitted_at)
     starts_over = start is None or EVERYTHING in start.dropped
     is_repaired = blame is not None and new.row.with_state and new.row.rollback_to <= blame.good_version
@@ -47,10 +55,11 @@ def describe_deploy(earlier: KnownTopology, new: TopologyEntry) -> Deploy:
         at=new.row.submitted_at,
         old_errors=tuple(sorted(old_errors)),
         kept_components=tuple(sorted(kept)),
-        rollback_to=0 if new.row.rollback_to else old.row.version,
-        needs_old_state=start is not None and start.skips_unloadable,
+        rollback_to=0 if new.row.rollback_to else rollback_to,
+        needs_old_state=needs_old_state,
         letters_before={name: tally.dead_letters for name, tally in start.tallies.items()} if start else {},
         earlier_blame=None if starts_over or is_repaired else blame,
+        crashed_versions=crashed,
     )
 
 

@@ -13,6 +13,7 @@ from rainband.nimbus.entries import TopologyEntry, TopologyRow
 from rainband.records.checkpoints import EVERYTHING, Checkpoint
 from rainband.records.deploys import KeptVersion, Version, Versions
 from rainband.records.requests import Restore, Submit
+from rainband.records.statistics import Statistics
 
 
 def versions_of(entry: TopologyEntry) -> Versions:
@@ -20,6 +21,20 @@ def versions_of(entry: TopologyEntry) -> Versions:
     running = Version(row.version, row.topology_id, row.submitted_at, None, entry.plan.bundle, False, row.rollback_to)
     rewritten = tuple(rewritten_sinks(row.start, entry.plan))
     return Versions(running, row.earlier, row.started_over_at, entry.lineage, rewritten)
+
+
+def with_undo(statistics: Statistics, row: TopologyRow) -> Statistics:
+    """Add the rollback that would undo the deploy of the running version."""
+    deploy = row.deploy
+    if deploy is None:
+        return replace(statistics, undo_to=0)
+    is_kept = any(kept.version.number == deploy.good_version for kept in row.earlier)
+    return replace(
+        statistics,
+        undo_to=deploy.good_version if is_kept else 0,
+        undo_with_state=deploy.needs_old_state,
+        follows_crash=bool(deploy.crashed_versions),
+    )
 
 
 def start_of(request: Submit, old: TopologyEntry | None) -> Checkpoint | None:

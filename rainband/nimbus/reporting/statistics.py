@@ -9,13 +9,15 @@ from math import inf
 
 import msgspec
 
+from rainband.metrics.crashes import CRASHES_MIN
 from rainband.metrics.diagnosis import diagnose
-from rainband.metrics.new_errors import Blame
+from rainband.metrics.new_errors import Blame, Deploy
 from rainband.metrics.standstill import standstill
 from rainband.metrics.sums import lasting, plus, without_histograms
 from rainband.metrics.terms import FindRefusal
 from rainband.metrics.trends import LATELY_S, Lately, trends_of
 from rainband.nimbus.deploys.rescaling import renumbered
+from rainband.nimbus.deploys.versions import with_undo
 from rainband.nimbus.deploys.window_repair import advise_repair, find_blame, find_silent_failures
 from rainband.nimbus.entries import TopologyEntry, TopologyRow
 from rainband.nimbus.reporting.plan_traits import acked_when, terms_of
@@ -81,7 +83,32 @@ class TopologyStatistics:
     def errors(self, row: TopologyRow, component: str | None = None) -> tuple[ErrorRecord, ...]:
         """The errors of one component or of all. After a deploy, each says whether it is new."""
         errors = self.reports.errors(component)
-        return errors if row.deploy is None else row.deploy.mark(errors, row.errors_first_seen)
+        deploy = self.classify_errors(row)
+        return errors if deploy is None else deploy.mark(errors, row.errors_first_seen)
+
+    def classify_errors(self, row: TopologyRow) -> Deploy | None:
+        """Return the row's deploy, with the errors that have begun since it was stored."""
+
+        def has_succeeded(error: ErrorRecord) -> bool:
+            if error.callback == "open":
+                return not row.awaits_first_run
+            tasks = [count for count in self._totals().values() if count.component == error.component]
+            if error.callback:
+                return any(count.successes.get(error.callback) for count in tasks)
+            return any(count.acked or count.executed > max(count.errors, count.failed) for count in tasks)
+
+        errors = self.reports.error_log.new_causes
+        return row.deploy and row.deploy.classify(errors, row.errors_first_seen, has_succeeded)
+
+    def has_only_crashed(self, entry: TopologyEntry) -> bool:
+        """Whether its workers have failed to start, or keep crashing and have completed no row."""
+        restarts = self.reports.restarts()
+        if entry.row.awaits_first_run and (restarts or entry.row.errors_first_seen):
+            return True
+        tasks = list(self._totals().values())
+        tracking = [count for count in tasks if count.tracked]
+        is_crashing = restarts >= CRASHES_MIN and any(error.is_fatal for error in self.reports.errors())
+        return is_crashing and not any(count.acked for count in tracking or tasks)
 
     def blame(self, entry: TopologyEntry, uptime_s: float) -> Blame | None:
         """The deploy, if any, whose dead letters are missing from the windows."""
@@ -148,6 +175,7 @@ class TopologyStatistics:
             **rates.fields(),
         )
         report = with_tallies(report, summed([entry.row.tallies, self.tallies(entry, own)]), entry.plan)
+        report = with_undo(report, entry.row)
         if late_for := {name for component in report.components.values() for name in component.replays_late_for}:
             repair = advise_repair(entry, self.blame(entry, uptime_s), late_for)
             report = msgspec.structs.replace(report, window_repair=repair)
@@ -170,11 +198,13 @@ class TopologyStatistics:
         before = self._given_up_before if now < self._forget_at else {}
         crashes = self.reports.crash_loop
         lately = Lately(trends, crashes.in_a_row(now, self.reports.newest), crashes.lost(now), before, wall=wall)
-        if entry is None or (deploy := entry.row.deploy) is None:
-            return lately if entry is None else replace(lately, errors=self.errors(entry.row))
-        errors = self.errors(entry.row)
-        silent = find_silent_failures(entry, errors, self.tallies(entry), uptime_s=wall - deploy.at)
-        return replace(lately, deploy=deploy, errors=errors, silent_failures=silent)
+        if entry is None:
+            return lately
+        lately = replace(lately, errors=self.errors(entry.row), awaits_first_run=entry.row.awaits_first_run)
+        if (deploy := entry.row.deploy) is None:
+            return lately
+        silent = find_silent_failures(entry, lately.errors, self.tallies(entry), uptime_s=wall - deploy.at)
+        return replace(lately, deploy=deploy, silent_failures=silent)
 
     def _totals(self) -> dict[int, TaskCount]:
         totals = dict(self.reports.retired_totals.tasks)

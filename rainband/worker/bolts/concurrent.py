@@ -231,8 +231,10 @@ class ConcurrentProcessor(Processor):
             self.send_emits(call)
         if tups:
             self.calls.count(call, len(tups) - self.settle(call, tups), self.stats, self.task.run_queue.now)
-        elif call.error is not None and not isinstance(call.error, FailTuple):
-            self.task.report_error(call.error, None)
+        else:
+            self.stats.count_outcome(call.callback, call.error)
+            if call.error is not None and not isinstance(call.error, FailTuple):
+                self.task.report_error(call.error, None)
         if not self.idle:
             self.task.run_queue.mark_ready(self.task)
 

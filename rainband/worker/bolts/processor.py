@@ -87,7 +87,9 @@ class Processor:
         task.run_queue.current_task[0] = task.task
         try:
             check_returned(emitter.component, callback, getattr(instance, callback)())
+            task.stats.count_outcome(callback, None)
         except BaseException as error:
+            task.stats.count_outcome(callback, error)
             task.report_error(error, None)
         emitter.active = False
 

@@ -150,6 +150,8 @@ class ThreadCalls(StatefulCalls):
             self.processor.retry_queue.ended(again)
         if not self.outage:
             task.report_error(error, None)
+        else:
+            self.processor.retries.report_failed_try(error, None, is_first=False, is_last=False)
         self.outage = describe_error(error)
         self.pause_s = min(PAUSE_MAX_S, max(PAUSE_MIN_S, 2 * self.pause_s))
         task.paused_until = max(task.paused_until, task.run_queue.now + self.pause_s)

@@ -86,7 +86,10 @@ class UserErrors:
         lasts = is_last and self.plan.component_of[task] not in self.letters_are_read
         if lasts or isinstance(error, KeyboardInterrupt | BdbQuit):
             self._raise(task, error, tup)
-        if is_first and not isinstance(error, FailTuple):  # the errors of later tries probably say the same
+        if isinstance(error, FailTuple):
+            return
+        component = self.plan.component_of.get(task, "")
+        if is_first or not self.reports.note_retry(component, error, self.run_queue.now, self.clock.wall()):
             self._record(task, error, tup)
 
     def dead_letter(self, task: int, letter: Letter) -> None:

@@ -224,7 +224,7 @@ def test_no_rollback_is_advised_if_it_cannot_help(old, new, kept, reason):
 def test_only_new_errors_with_new_dead_letters_above_a_window_are_blamed(component, is_new, total, is_blamed):
     deploy = Deploy(0.0, rollback_to=1, letters_before={component: 5})
     entry = SimpleNamespace(plan=ads().plan, row=SimpleNamespace(version=2, deploy=deploy, tallies={}))
-    error = SimpleNamespace(component=component, is_new=is_new, error="KeyError", cause="", count=1)
+    error = ErrorRecord(component, 1, "host", 1, 0.0, "KeyError", is_new=is_new)
     assert bool(find_blame(entry, [error], {component: Tally(dead_letters=total)}, 5.0)) == is_blamed
 
 

@@ -60,7 +60,7 @@ def wait_for_cure(running, kind):
     ("bolt", "sink", "safety"),
     [
         (Call(), Discard(), "Rows are safe: they wait, and are dead-lettered only if this lasts an hour."),
-        (Parse(), Refused(), "Rows are safe: they wait until a write succeeds."),
+        (Parse(), Refused(), "Some rows have been dead-lettered. The others wait until a write succeeds."),
     ],
 )
 def test_in_an_outage_reconnecting_is_the_last_option(bolt, sink, safety):
