@@ -13,6 +13,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from rainband.checkpoints.mapping import StateMapping, savepoint_of_positions
+from rainband.cluster.store import VALUE_BYTES_MAX
 from rainband.errors import Refused
 from rainband.messaging.positions import is_by_partition, joined
 from rainband.nimbus.entries import Successor
@@ -26,7 +27,16 @@ def check_can_follow(old: Plan, following: Successor, positions: Mapping[int, by
     if old.has_state:
         raise Refused(f"{old.name} cannot be replaced: it has state", "Replace it with a savepoint, as submit does")
     savepoint = savepoint_of_positions(old, positions, following.dropped, following.renamed)
-    StateMapping(savepoint, Plan.decode(following.plan)).check()
+    mapping = StateMapping(savepoint, Plan.decode(following.plan))
+    mapping.check()
+    check_size(mapping, positions)
+
+
+def check_size(mapping: StateMapping, positions: Mapping[int, bytes]) -> None:
+    """Raises Refused if the successor's assignment could not be stored, which would leave the topology stopped."""
+    if not mapping.new.has_state and sum(map(len, carried(mapping, positions).values())) > VALUE_BYTES_MAX:
+        problem = f"the spouts' positions for all new tasks exceed the {VALUE_BYTES_MAX >> 20} MiB that Nimbus stores"
+        raise Refused(problem, "Use fewer spout tasks, or move files that were read out of their folder")
 
 
 def handed_on(

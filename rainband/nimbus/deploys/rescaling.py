@@ -18,12 +18,14 @@ from dataclasses import replace
 from msgspec import structs
 
 from rainband.acker.pending import INDEX_MAX
+from rainband.checkpoints.mapping import StateMapping, savepoint_of_positions
 from rainband.errors import Refused
 from rainband.groupings.specs import FIELDS, GLOBAL
 from rainband.messaging.positions import is_by_partition
 from rainband.metrics.sums import lasting, plus
 from rainband.nimbus.checkpointing.lineage import next_run
 from rainband.nimbus.deploys import admission
+from rainband.nimbus.deploys.handover import check_size
 from rainband.nimbus.entries import Successor, TopologyEntry
 from rainband.nimbus.placement import assignments
 from rainband.records.checkpoints import Checkpoint
@@ -56,6 +58,8 @@ def check(old: Plan, new: Plan, positions: Mapping[int, bytes], last: Checkpoint
     if len(new.component_of) > admission.TASKS_MAX or len(new.root_tasks) > INDEX_MAX:
         fix = f"The limit is {admission.TASKS_MAX:,}, and {INDEX_MAX:,} for spouts or with state"
         raise Refused(f"{new.name} cannot have {len(new.component_of):,} tasks", fix)
+    if not old.has_state:
+        check_size(StateMapping(savepoint_of_positions(old, positions), new), positions)
 
 
 def spouts_with_fixed_tasks(plan: Plan, positions: Mapping[int, bytes], last: Checkpoint | None) -> set[str]:

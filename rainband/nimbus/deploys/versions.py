@@ -15,6 +15,8 @@ from rainband.records.deploys import KeptVersion, Version, Versions
 from rainband.records.requests import Restore, Submit
 from rainband.records.statistics import Statistics
 
+KEPT_POSITIONS_BYTES = 5 << 20  # during a rollback, one value in the store has them up to three times
+
 
 def versions_of(entry: TopologyEntry) -> Versions:
     row = entry.row
@@ -44,6 +46,8 @@ def start_of(request: Submit, old: TopologyEntry | None) -> Checkpoint | None:
 
 def kept_state(old: TopologyEntry | None, name: str, number: int) -> Checkpoint | None:
     kept = kept_version(old, name, number)
+    if kept.dropped_positions:
+        raise Refused(f"the positions of version {number} were too large to keep", "Roll back without --with-state")
     return kept.savepoint and replace(kept.savepoint, taken_from=kept.version.topology_id, sent_by=())
 
 
@@ -67,7 +71,7 @@ def following(old: TopologyEntry, row: TopologyRow, request: Submit, last: Check
     return replace(
         row,
         version=ended.number + 1,
-        earlier=earlier[-kept:],
+        earlier=_limit_positions(earlier[-kept:]),
         rollback_to=request.rollback_to,
         with_state=request.with_state,
         started_over_at=row.submitted_at if EVERYTHING in dropped else old.row.started_over_at,
@@ -83,4 +87,15 @@ def restored(row: TopologyRow, request: Restore) -> TopologyRow:
 def taking_over(row: TopologyRow, reached: dict[int, bytes], carried: dict[int, bytes]) -> TopologyRow:
     """`row` when its predecessor has ended with the positions `reached`, which are `carried` for the new tasks."""
     earlier = (*row.earlier[:-1], *[replace(last, positions=reached) for last in row.earlier[-1:]])
-    return replace(row, earlier=earlier, positions=row.positions if row.with_state else carried)
+    return replace(row, earlier=_limit_positions(earlier), positions=row.positions if row.with_state else carried)
+
+
+def _limit_positions(earlier: tuple[KeptVersion, ...]) -> tuple[KeptVersion, ...]:
+    """Keep the newest positions that fit, so that the next deploy can still be stored."""
+    room = KEPT_POSITIONS_BYTES
+    limited = []
+    for kept in reversed(earlier):
+        size = sum(map(len, kept.positions.values()))
+        room -= size
+        limited.append(replace(kept, positions={}, dropped_positions=True) if size and room < 0 else kept)
+    return tuple(reversed(limited))

@@ -8,7 +8,7 @@ import pytest
 from kit.reading import keeping, kept
 from rainband import Bolt, LocalCluster, TopologyBuilder
 from rainband.cluster.positions import MemoryPositions
-from rainband.errors import StoreError
+from rainband.errors import Refused, StoreError
 from rainband.nimbus.checkpointing import position_records
 from rainband.sources import FileSpout
 from rainband.sources.partitions import ListingPace, Partitions
@@ -42,11 +42,11 @@ def add_files(folder, numbers):
         (folder / f"{number}.txt").write_text(f"{number}\n")
 
 
-def stateless(folder, blocking=False):
+def stateless(folder, blocking=False, tasks=1):
     spout = FileSpout(folder, follow=True, outputs=["line"])
     spout.blocking = blocking
     builder = TopologyBuilder("folder", config={"topology.spout.wait.ms": 100})
-    builder.set_spout("files", spout)
+    builder.set_spout("files", spout, parallelism=tasks)
     builder.set_bolt("note", Note()).shuffle_grouping("files")
     return builder.create_topology()
 
@@ -159,3 +159,24 @@ def test_sql_sends_a_full_batch_of_files_in_order_without_waiting(cluster, tmp_p
     cluster.submit(Query(f"{table}; FROM a").topology(show=Note()))
     cluster.advance(2)
     assert list(SEEN.elements()) == list(range(10))
+
+
+def test_deploys_keep_positions_within_what_nimbus_stores(cluster, tmp_path, monkeypatch):
+    add_files(tmp_path, range(20))
+    running = cluster.submit(stateless(tmp_path))
+    cluster.advance(2)
+    size = sum(map(len, running.statistics().workers[0].positions.values()))
+    monkeypatch.setattr("rainband.nimbus.deploys.versions.KEPT_POSITIONS_BYTES", size * 3 // 2)
+    monkeypatch.setattr("rainband.nimbus.deploys.handover.VALUE_BYTES_MAX", size * 3)
+    with pytest.raises(Refused, match="fewer spout tasks"):
+        cluster.submit(stateless(tmp_path, tasks=4), replace=True)
+    with pytest.raises(Refused, match="fewer spout tasks"):
+        running.rebalance(parallelism={"files": 4})
+    for _ in range(2):
+        running = cluster.submit(stateless(tmp_path), replace=True)
+        cluster.advance(1)
+    with pytest.raises(Refused, match="too large to keep"):
+        running.rollback(to=1, with_state=True)
+    running.rollback(to=2, with_state=True)
+    cluster.advance(1)
+    assert sorted(SEEN.elements()) == list(range(20))
