@@ -9,6 +9,7 @@
 - `topologies/`: what they submit, written as a user would write it; its directory is the project that travels.
 - `steady/`: delay and CPU at steady rates and on a Kafka backlog, beside Quix Streams, bytewax and Pathway.
 - `everyday/`: three jobs in each of rainband's forms, beside Pathway and bytewax.
+- `whole_jobs/`: orders with decimals, UUIDs and times from source to sink, beside a loop and Pathway.
 - `scaling`: one to eight workers, beside the loops of `bare_workers`.
 - `compare`: rainband and the engines in `peers/` in turn, which import nothing of this. `uncompiled`: the plain files.
 - `report`, `pages`: their results into docs/reference/benchmarks.md and the README, from `page.md` and `speed.md`.

@@ -26,6 +26,7 @@ COMPARISONS = {
     "sql-changes-flink": "benchmarks.nexmark.changes_beside_flink",
     "sql-transactions": "benchmarks.sql_transactions",
     "everyday": "benchmarks.everyday.measure",
+    "whole-jobs": "benchmarks.whole_jobs.measure",
     "ordinary": "benchmarks.ordinary.measure",
     "patterns": "benchmarks.patterns",
     "growth": "benchmarks.growth.measure",
@@ -104,5 +105,5 @@ def flags() -> argparse.ArgumentParser:
     parser.add_argument("--rounds", type=int, default=5, help="all, and comparisons: how often each runs")
     parser.add_argument("--keys", type=int, help="large-state, moving-state: how many keys")
     parser.add_argument("--budget-mb", type=int, help="the same: topology.state.memory.mb")
-    parser.add_argument("--rows", type=int, help="kafka-backlog, growth: how many rows")
+    parser.add_argument("--rows", type=int, help="kafka-backlog, growth, whole-jobs: how many rows")
     return parser

@@ -31,6 +31,7 @@ RUN = {
     "backlog": "kafka-backlog",
     "pace": "pace",
     "everyday": "everyday",
+    "whole-jobs": "whole-jobs",
     "ordinary": "ordinary --only types",
     "keys": "ordinary --only keys",
     "hot-key": "hot-key",

@@ -1,0 +1,33 @@
+"""Three jobs that copy the orders in the file `path` into the folder `out`."""
+
+from __future__ import annotations
+
+from order_rows import Order, OrderModel, capitalize_item, is_wanted
+
+from rainband import Sink, Topology
+from rainband.sinks import FileSink, SqlSink
+from rainband.sources import FileSpout
+from rainband.streams import StreamBuilder
+
+
+def dicts(path: str, out: str) -> Topology:
+    builder = StreamBuilder("dicts")
+    rows = builder.source(FileSpout(path, outputs=["number", "customer", "item", "cents", "weight", "paid"]))
+    rows.filter(lambda row: row["number"] % 50).map(lambda row: {**row, "item": row["item"].upper()}).write(
+        FileSink(out)
+    )
+    return builder.create_topology()
+
+
+def orders(path: str, out: str) -> Topology:
+    return copy_models(path, Order, SqlSink("orders", url=f"sqlite:///{out}/orders.db"))
+
+
+def models(path: str, out: str) -> Topology:
+    return copy_models(path, OrderModel, FileSink(out))
+
+
+def copy_models(path: str, model: type, sink: Sink) -> Topology:
+    builder = StreamBuilder("orders")
+    builder.source(FileSpout(path, of=model)).filter(is_wanted).map(capitalize_item).write(sink)
+    return builder.create_topology()
