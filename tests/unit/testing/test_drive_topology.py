@@ -294,6 +294,19 @@ def test_kafka_rows_are_dated_by_their_timestamp_metadata():
         assert job.emitted("rows") == [("a", 100), ("b", 200)]
 
 
+def test_a_timestamp_dates_only_its_own_row_and_arrives_in_seconds():
+    with drive_topology(job_of(Timeout(), rows=kafka("id", metadata=["timestamp"]))) as job:
+        job.send("rows", ["a", "1970-01-01T00:01:40Z"], ["b", None])
+        assert job.emitted("rows") == [("a", 100), ("b", None)]
+        assert [round(job.timers("bolt", key)["silent"]) for key in "ab"] == [700, 600]
+
+
+def test_run_topology_only_warns_of_an_unreadable_timestamp(caplog):
+    topology = job_of(Echo(), rows=kafka("id", metadata=["timestamp"]))
+    assert values(run_topology(topology, {"rows": [["a", 1.7e12], ["a", "any"]]})) == [1.7e12, "any"]
+    assert "the timestamp 'any' is not in seconds" in caplog.text
+
+
 def test_mistakes_are_explained_and_send_nothing():
     with drive_topology(job_of(Timeout(), rows=kafka("id", "at", event_time="at"))) as job:
         job.send("rows", ["a", 100])
@@ -305,6 +318,8 @@ def test_mistakes_are_explained_and_send_nothing():
             "no stream 'other'": lambda: job.send("rows", ["a", 1], stream="other"),
             "at= has no effect": lambda: job.send("rows", ["a", 1], at=1),
             "cannot go back to 99": lambda: job.advance_watermark("rows", 99),
+            "cannot read to=.*Pass seconds": lambda: job.advance_watermark("rows", 1.7e12),
+            r"needs a key of 'bolt'.*\['id'\]": lambda: job.timers("bolt"),
             "cannot advance the clock by -1": lambda: job.advance(-1),
         }
         for message, mistake in mistakes.items():
