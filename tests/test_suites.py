@@ -5,6 +5,7 @@ import runpy
 from pathlib import Path
 
 import pytest
+import yaml
 
 ROOT = Path(__file__).parents[1]
 
@@ -36,3 +37,9 @@ def test_every_test_file_is_in_a_suite(suites):
 def test_the_weekly_workflow_has_a_job_for_each_suite(suites):
     workflow = (ROOT / ".github" / "workflows" / "weekly.yml").read_text()
     assert set(re.findall(r"\{suite: ([\w-]+)", workflow)) == suites["WEEKLY"].keys()
+
+
+@pytest.mark.parametrize("path", sorted(ROOT.glob(".github/workflows/*.yml")), ids=lambda path: path.name)
+def test_each_job_of_a_workflow_runs_something(path):
+    jobs = yaml.safe_load(path.read_text())["jobs"]
+    assert [name for name, job in jobs.items() if not job.keys() & {"steps", "uses"}] == []

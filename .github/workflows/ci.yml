@@ -44,20 +44,6 @@ jobs:
       command: .ci/run
       minutes: 90
 
-  image: node:22-bookworm
-      options: --init --privileged
-    steps:
-      - uses: actions/checkout@v4
-        with:
-          fetch-depth: 0
-      # Both git and tools/as_mac_user.py need the checkout to belong to the user who runs them.
-      - run: chown -R root:root .
-      - run: apt-get update && apt-get install -y python3-dev python3-venv default-jdk-headless maven
-      - uses: mamba-org/setup-micromamba@v2
-        with:
-          init-shell: none
-      - run: ${{ matrix.command }}
-
   image:
     runs-on: ubuntu-latest
     timeout-minutes: 30
