@@ -9,6 +9,7 @@ from math import inf
 
 import msgspec
 
+from rainband.error_kinds import SERVICE
 from rainband.metrics.crashes import CRASHES_MIN
 from rainband.metrics.diagnosis import diagnose
 from rainband.metrics.new_errors import Blame, Deploy
@@ -23,7 +24,7 @@ from rainband.nimbus.entries import TopologyEntry, TopologyRow
 from rainband.nimbus.reporting.plan_traits import acked_when, terms_of
 from rainband.nimbus.reporting.rates import Rates
 from rainband.nimbus.reporting.retired_totals import RetiredTotals, edges_with, streams_with
-from rainband.nimbus.reporting.tallies import with_tallies
+from rainband.nimbus.reporting.tallies import waiting_from, with_tallies
 from rainband.nimbus.workers.reports import WorkerReports, is_spout, without_pending
 from rainband.records.heartbeats import EdgeCount, ErrorRecord, StreamCount, TaskCount, WorkerState
 from rainband.records.history import SavedTotals
@@ -176,13 +177,24 @@ class TopologyStatistics:
         )
         report = with_tallies(report, summed([entry.row.tallies, self.tallies(entry, own)]), entry.plan)
         report = with_undo(report, entry.row)
-        if late_for := {name for component in report.components.values() for name in component.replays_late_for}:
-            repair = advise_repair(entry, self.blame(entry, uptime_s), late_for)
-            report = msgspec.structs.replace(report, window_repair=repair)
+        report = self._with_window_repair(report, entry, uptime_s)
         still = standstill(report.components) if report.status is TopologyStatus.ACTIVE and not report.drained else ""
         has_budget = entry.plan.config.get("topology.state.memory.mb") is not None
         diagnosis = diagnose(report, has_budget, terms_of(entry.plan, find_refusal))
         return msgspec.structs.replace(report, diagnosis=diagnosis, standstill=still)
+
+    def _with_window_repair(self, report: Statistics, entry: TopologyEntry, uptime_s: float) -> Statistics:
+        """Add the advice on windows. Retries after a new bug count as dead letters: they will be when the user acts."""
+        late_for = {name for component in report.components.values() for name in component.replays_late_for}
+        retrying = {name: bolt.retrying for name, bolt in report.components.items() if bolt.retrying}
+        errors = self.errors(entry.row) if late_for or retrying else ()
+        with_bugs = {error.component for error in errors if error.is_new and error.code != SERVICE}
+        expected = {name: Tally(dead_letters=retrying[name]) for name in with_bugs & retrying.keys()}
+        late_for.update(*[waiting_from(name, entry.plan) for name in expected])
+        if not late_for:
+            return report
+        blame = find_blame(entry, errors, summed([self.tallies(entry), expected]), uptime_s)
+        return msgspec.structs.replace(report, window_repair=advise_repair(entry, blame, late_for))
 
     def tallies(self, entry: TopologyEntry, totals: Iterable[TaskCount] | None = None) -> dict[str, Tally]:
         """The rows that were given up, without those in the topology's row (see `tallies.py`)."""

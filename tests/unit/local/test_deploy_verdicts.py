@@ -202,6 +202,23 @@ def test_all_commands_name_the_step_that_restores_a_second_window(cluster):
     assert TOTALS == {0: 8, 8: 8, 16: 8, 24: 8}
 
 
+def test_the_step_is_the_same_before_and_after_the_retries(cluster):
+    running = deploy(cluster, stream())
+    cluster.submit(stream((0, 1)), replace=True)
+    assert not running.wait_until(lambda now: now.components["count"].errors, 10).dead_letters
+    advice = []
+    point_to_rollback(running, advice.append)
+    cluster.advance(8)
+    advice.append(running.statistics().health.findings[0].cure)  # summaries show only the first
+    assert list(map(COMMAND.findall, advice)) == [["rainband rollback job --with-state --to 1"]] * 2
+
+
+def test_a_fix_that_crashes_does_not_hide_the_repair(cluster, monkeypatch):
+    deploy(cluster, classes(), classes((0, 1)), seconds=6)
+    monkeypatch.setattr(Count, "prepare", lambda self, context: context.typo)
+    assert "--with-state --to 1" in health(deploy(cluster, classes(), seconds=8))
+
+
 @pytest.mark.parametrize(("has_total", "text"), [(True, "stay incomplete in `total`."), (False, "restores their")])
 def test_the_advice_names_what_stays_missing_if_the_spout_cannot_rewind(cluster, has_total, text):
     good = classes(spout=Feed, has_total=has_total)
