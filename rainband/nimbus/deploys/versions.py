@@ -5,9 +5,11 @@ They are part of the row of the running version. So they pass to its successor i
 
 from __future__ import annotations
 
+from msgspec.msgpack import encode
 from msgspec.structs import replace
 
 from rainband.checkpoints.going_back import rewritten_sinks
+from rainband.cluster.store import VALUE_BYTES_MAX
 from rainband.errors import Refused
 from rainband.nimbus.entries import TopologyEntry, TopologyRow
 from rainband.records.checkpoints import EVERYTHING, Checkpoint
@@ -15,7 +17,7 @@ from rainband.records.deploys import KeptVersion, Version, Versions
 from rainband.records.requests import Restore, Submit
 from rainband.records.statistics import Statistics
 
-KEPT_POSITIONS_BYTES = 5 << 20  # during a rollback, one value in the store has them up to three times
+ROWS_BYTES_MAX = VALUE_BYTES_MAX - (128 << 10)  # a row and its successor are one value, which later gains some fields
 
 
 def versions_of(entry: TopologyEntry) -> Versions:
@@ -68,15 +70,16 @@ def following(old: TopologyEntry, row: TopologyRow, request: Submit, last: Check
     ended = replace(versions_of(old).running, ended_at=row.submitted_at, has_savepoint=savepoint is not None)
     earlier = (*old.row.earlier, KeptVersion(ended, old.plan.encode(), savepoint))
     dropped = request.dropped if request.start_from is None else request.start_from.dropped
-    return replace(
+    row = replace(
         row,
         version=ended.number + 1,
-        earlier=_limit_positions(earlier[-kept:]),
+        earlier=earlier[-kept:],
         rollback_to=request.rollback_to,
         with_state=request.with_state,
         started_over_at=row.submitted_at if EVERYTHING in dropped else old.row.started_over_at,
         positions=kept_version(old, request.name, request.rollback_to).positions if request.with_state else {},
     )
+    return _limit_positions(row, ROWS_BYTES_MAX - len(encode(old.row)) - len(request.plan))
 
 
 def restored(row: TopologyRow, request: Restore) -> TopologyRow:
@@ -87,15 +90,16 @@ def restored(row: TopologyRow, request: Restore) -> TopologyRow:
 def taking_over(row: TopologyRow, reached: dict[int, bytes], carried: dict[int, bytes]) -> TopologyRow:
     """`row` when its predecessor has ended with the positions `reached`, which are `carried` for the new tasks."""
     earlier = (*row.earlier[:-1], *[replace(last, positions=reached) for last in row.earlier[-1:]])
-    return replace(row, earlier=_limit_positions(earlier), positions=row.positions if row.with_state else carried)
+    limited = _limit_positions(replace(row, earlier=earlier, positions={}), ROWS_BYTES_MAX // 2)  # rescaling copies it
+    return replace(limited, positions=row.positions if row.with_state else carried)
 
 
-def _limit_positions(earlier: tuple[KeptVersion, ...]) -> tuple[KeptVersion, ...]:
-    """Keep the newest positions that fit, so that the next deploy can still be stored."""
-    room = KEPT_POSITIONS_BYTES
-    limited = []
-    for kept in reversed(earlier):
-        size = sum(map(len, kept.positions.values()))
-        room -= size
-        limited.append(replace(kept, positions={}, dropped_positions=True) if size and room < 0 else kept)
-    return tuple(reversed(limited))
+def _limit_positions(row: TopologyRow, bytes_max: int) -> TopologyRow:
+    """Drop the positions of the oldest versions until the row fits, so that they never block a deploy."""
+    earlier = list(row.earlier)
+    excess = len(encode(row)) - bytes_max
+    for index, kept in enumerate(earlier):
+        if excess > 0 and (size := sum(map(len, kept.positions.values()))):
+            earlier[index] = replace(kept, positions={}, dropped_positions=True)
+            excess -= size
+    return replace(row, earlier=tuple(earlier))
