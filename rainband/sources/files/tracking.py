@@ -23,6 +23,7 @@ from zlib import crc32
 from rainband.sources.files.finding import Entry
 
 ROTATED = re.compile(r"(.+\.[A-Za-z]+|[^.]+?)[.-](\d[\d_.T-]*|old)(\.gz|\.bz2|\.xz|\.zst)?")
+ENDED_KEPT = 1000  # files that are gone are remembered for a while, because a log may come back and be rotated at once
 
 
 class Position(NamedTuple):
@@ -101,6 +102,7 @@ class Tracker:
         self.files: dict[str, Tracked] = {}
         self.used: set[str] = set()  # names that may still have a position
         self.since: dict[str, float] = {}  # by path: what was rotated away before this time is not to be read
+        self.ended: list[str] = []  # the used names that have no position any more, oldest first
 
     def add(self, name: str, position: Position, entry: Entry | None = None) -> None:
         self.files[name] = Tracked(name, position, entry)
@@ -123,6 +125,13 @@ class Tracker:
             names = (entry.path if number == 1 else f"{entry.path}//{number}" for number in count(1))
             name = next(name for name in names if name not in self.used)
             self.add(name, Position(inode=entry.inode, changed_at=entry.changed_at), entry)
+
+    def forget_ended(self) -> None:
+        """Free old names for new files. The engine must get a list of partitions before the next `update`."""
+        if len(self.ended) > 2 * ENDED_KEPT:
+            self.used.difference_update(self.ended[:-ENDED_KEPT])
+            del self.ended[:-ENDED_KEPT]
+            self.since = {path: self.since[path] for path in map(path_of, self.used)}
 
     def _find(self, files: list[Tracked], listing: Listing) -> None:
         if self.rotated:

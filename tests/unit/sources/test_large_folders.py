@@ -1,16 +1,18 @@
 """Sources with very many partitions: the work for each stays constant, and their positions are stored or reported."""
 
 from collections import Counter
+from pathlib import Path
 from random import Random
 
 import pytest
 
 from kit.reading import keeping, kept
-from rainband import Bolt, LocalCluster, TopologyBuilder
+from rainband import Bolt, LocalCluster, ReliableSpout, TopologyBuilder
 from rainband.cluster.positions import MemoryPositions
 from rainband.errors import Refused, StoreError
 from rainband.nimbus.checkpointing import position_records
 from rainband.sources import FileSpout
+from rainband.sources.files import tracking
 from rainband.sources.partitions import ListingPace, Partitions
 from rainband.sql import Query
 from rainband.topology.position_log import PositionLog, resolve_position
@@ -166,17 +168,62 @@ def test_deploys_keep_positions_within_what_nimbus_stores(cluster, tmp_path, mon
     running = cluster.submit(stateless(tmp_path))
     cluster.advance(2)
     size = sum(map(len, running.statistics().workers[0].positions.values()))
-    monkeypatch.setattr("rainband.nimbus.deploys.versions.KEPT_POSITIONS_BYTES", size * 3 // 2)
     monkeypatch.setattr("rainband.nimbus.deploys.handover.VALUE_BYTES_MAX", size * 3)
     with pytest.raises(Refused, match="fewer spout tasks"):
         cluster.submit(stateless(tmp_path, tasks=4), replace=True)
     with pytest.raises(Refused, match="fewer spout tasks"):
         running.rebalance(parallelism={"files": 4})
-    for _ in range(2):
-        running = cluster.submit(stateless(tmp_path), replace=True)
-        cluster.advance(1)
-    with pytest.raises(Refused, match="too large to keep"):
-        running.rollback(to=1, with_state=True)
-    running.rollback(to=2, with_state=True)
     cluster.advance(1)
     assert sorted(SEEN.elements()) == list(range(20))
+
+
+class Padded(ReliableSpout):
+    outputs = ("line",)
+
+    def __init__(self, mib):
+        self.mib = mib
+
+    def next_tuple(self):
+        pass
+
+    def position(self):
+        return bytes(self.mib << 20)
+
+    def seek(self, position):
+        SEEN[len(position) >> 20] += 1
+
+
+@pytest.mark.parametrize(("mib", "versions", "oldest"), [(3, 3, 1), (3, 5, 3), (7, 3, 2)])
+def test_old_positions_are_dropped_only_if_they_would_block_a_deploy(cluster, mib, versions, oldest):
+    builder = TopologyBuilder("padded", config={"topology.spout.wait.ms": 100})
+    builder.set_spout("rows", Padded(mib))
+    builder.set_bolt("note", Note()).shuffle_grouping("rows")
+    for _ in range(versions):
+        running = cluster.submit(builder.create_topology(), replace=True)
+        cluster.advance(1)
+    running.rebalance(parallelism={"note": 2})
+    if oldest > 1:
+        with pytest.raises(Refused, match="too large to keep"):
+            running.rollback(to=oldest - 1, with_state=True)
+    SEEN.clear()
+    running.rollback(to=oldest, with_state=True)
+    cluster.advance(1)
+    assert SEEN == {mib: 1}
+
+
+@pytest.mark.parametrize("has_state", [False, True])
+def test_deleted_files_are_forgotten_and_their_names_can_return(cluster, tmp_path, monkeypatch, has_state):
+    tracker = tracking.Tracker(lambda entry: Path(entry.path).read_bytes(), rotated=True)
+    monkeypatch.setattr("rainband.sources.files.source.Tracker", lambda *arguments: tracker)
+    monkeypatch.setattr(tracking, "ENDED_KEPT", 1)
+    stateful = keeping(FileSpout(tmp_path, follow=True), config={"topology.spout.wait.ms": 100})
+    running = cluster.submit(stateful if has_state else stateless(tmp_path))
+    for number in range(0, 24, 2):
+        add_files(tmp_path, [number])
+        (tmp_path / "inbox.txt").write_text(f"{number + 1}\n")
+        cluster.advance(0.7)
+        for path in tmp_path.iterdir():
+            path.unlink()
+    rows = [int(line) for (line,) in kept(running)] if has_state else SEEN.elements()
+    assert sorted(rows) == list(range(24))
+    assert len(tracker.since) <= len(tracker.used) <= 6

@@ -130,6 +130,7 @@ def test_an_oversized_cell_is_one_dead_letter(tmp_path, kind, name, before):
     rows, [(_, reason)] = read(FileSpout(tmp_path / name), config={"topology.max.value.bytes": PIECE})
     assert rows == [("1", "a")] * before + [("3", "c")]
     assert f"line {2 + before}: ValueError: it is larger than" in reason
+    assert reason.endswith(f"Reading continues at line {len(text.splitlines())}")
 
 
 def test_an_oversized_cell_takes_a_few_times_the_limit():
