@@ -1,13 +1,13 @@
 """Rebuilds a model's instance from the values that it has validated in a spout.
 
-Rows carry only fields, so the code that sets other attributes runs again. What it does to the fields is undone.
+Rows carry only fields, so the code that sets other attributes runs again. The fields then get their values back.
 """
 
 from __future__ import annotations
 
 import inspect
 import logging
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from copy import deepcopy
 from functools import lru_cache, partial
 from typing import Any
@@ -98,30 +98,17 @@ def rebuild_model(kind: Any, values: Mapping[str, Any]) -> Any:
         return pydantic_builder(kind, len(values))(values)
     if family_of(kind) in (TYPED_DICT, NAMED_TUPLE):
         return kind(**values)
-    return call_model(kind, [name for name in _parameters(kind) if name in values], values)
-
-
-def call_model(kind: Any, parameters: Sequence[str], values: Values) -> Any:
-    """Make an instance by calling its class with those `values` that are its `parameters`."""
-    if SCALARS.issuperset(map(type, values.values())):
-        return set_fields(kind(**{name: values[name] for name in parameters}), values)
-    snapshot = Snapshot(kind, values)
-    instance = None
-    try:
-        instance = kind(**{name: snapshot.values[name] for name in parameters})
-    finally:
-        snapshot.undo(instance)
-    return instance
+    return set_fields(kind(**{name: values[name] for name in _parameters(kind) if name in values}), values)
 
 
 @lru_cache(256)
-def pydantic_builder(kind: Any, width: int) -> Callable[[Values], Any]:
+def pydantic_builder(kind: Any, width: int, repeats_validators: bool = False) -> Callable[[Values], Any]:
     """Return a function that makes an instance from a new dict with `width` of its fields, in their order."""
     hooks = []
     construct = _slot_filler(kind) if width == len(kind.model_fields) else None
-    if construct is not None and getattr(kind, "__pydantic_post_init__", True):
+    if construct is not None and _has_custom_post_init(kind):
         hooks.append(lambda instance: instance.model_post_init(None))
-    if kind.__private_attributes__:
+    if repeats_validators and kind.__private_attributes__:
         validators = kind.__pydantic_decorators__.model_validators.values()
         hooks += [validator.func for validator in validators if validator.info.mode == "after"]
     if construct is not None and not hooks:
@@ -142,6 +129,12 @@ def pydantic_builder(kind: Any, width: int) -> Callable[[Values], Any]:
     return build
 
 
+def _has_custom_post_init(kind: Any) -> bool:
+    """Whether `model_post_init` is the user's. Pydantic's own only gives private attributes their defaults."""
+    name = getattr(kind.model_post_init, "__qualname__", "")
+    return name != "init_private_attributes" and bool(getattr(kind, "__pydantic_post_init__", True))
+
+
 def _slot_filler(kind: Any) -> Callable[[Values], Any] | None:
     """Return `model_construct` without its aliases and hooks, or None unless instances have the known layout."""
     base = next(base for base in kind.__mro__ if "model_construct" in vars(base))
@@ -150,6 +143,7 @@ def _slot_filler(kind: Any) -> Callable[[Values], Any] | None:
     set_values, set_names, set_extra, set_private = [vars(base)[slot].__set__ for slot in PYDANTIC_SLOTS]
     names = set(kind.model_fields)
     has_extra = kind.model_config.get("extra") == "allow"
+    needs_defaults = bool(kind.__private_attributes__) and not _has_custom_post_init(kind)
     new_instance = partial(kind.__new__, kind)
 
     def fill(values: Values) -> Any:
@@ -158,6 +152,8 @@ def _slot_filler(kind: Any) -> Callable[[Values], Any] | None:
         set_names(instance, names.copy())
         set_extra(instance, {} if has_extra else None)
         set_private(instance, None)
+        if needs_defaults:
+            instance.model_post_init(None)
         return instance
 
     return fill

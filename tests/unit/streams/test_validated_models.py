@@ -118,7 +118,7 @@ def test_private_attributes_refer_to_the_instances_own_fields(monkeypatch, caplo
 
 
 class Sorted(BaseModel):
-    fees: list[int]
+    fees: list[int] = Field(validation_alias=AliasChoices("fees", "charges"))
     _views: tuple = ()
 
     @model_validator(mode="after")
@@ -132,6 +132,26 @@ def test_repeatable_code_gives_no_warning(caplog):
     stream = StreamBuilder("fees").source([{"fees": [2, 1]}], of=Sorted)
     assert list(run_stream(stream.map(lambda row: (row.fees, row._views[0] is row.fees)))) == [([1, 2], True)]
     assert "private attributes" not in caplog.text
+
+
+AUDITED_IDS = []
+
+
+class Audited(BaseModel):
+    id: int
+    _notes: list = pydantic.PrivateAttr(default_factory=list)
+
+    @model_validator(mode="after")
+    def audit(self):
+        AUDITED_IDS.append(self.id)
+        return self
+
+
+def test_a_private_attribute_does_not_repeat_a_validators_side_effects():
+    AUDITED_IDS.clear()
+    spout = IterableSpout([{"id": 1}, {"id": 2}], of=Audited, event_time=time_of)
+    assert list(run_stream(StreamBuilder("audits").source(spout).map(lambda row: row._notes))) == [[], []]
+    assert AUDITED_IDS == [1, 2]
 
 
 class Containers(BaseModel):
@@ -157,7 +177,7 @@ class Fees:
     fees: list[int]
 
     def __post_init__(self):
-        self.fees.append(0)
+        self.fees = [*self.fees, 0]
 
 
 @pydantic.dataclasses.dataclass
