@@ -12,7 +12,7 @@ import pydantic
 import pytest
 from pydantic import AliasChoices, AliasPath, BaseModel, BeforeValidator, Field, field_validator, model_validator
 
-from rainband.formats import rebuilding
+from rainband.formats import Csv, Decoder, Fields, rebuilding
 from rainband.formats.rebuilding import rebuild_model
 from rainband.sources import FileSpout, IterableSpout
 from rainband.streams import StreamBuilder, run_stream
@@ -86,6 +86,16 @@ def test_public_fields_equal_those_of_model_validate(tmp_path, monkeypatch, seed
     for of in model, None:
         spout = FileSpout(path, of=of, event_time=draw.choice([None, time_of]))
         assert list(run_stream(StreamBuilder("orders").source(spout, of=model).map(repr))) == expected
+
+
+class Delivery(BaseModel):
+    weight: Annotated[float, BeforeValidator(lambda value: value)] | None
+    day: Annotated[date, BeforeValidator(lambda value: value)] | None
+
+
+def test_a_named_format_applies_before_a_validator_inside_an_optional():
+    decoder = Decoder(Fields(of=Delivery), Csv(delimiter=";", decimal=",", day_first=True))
+    assert decoder.decode([b"1.234;02/03/2026", b"2,5;"]) == [(1234.0, date(2026, 3, 2)), (2.5, None)]
 
 
 class Basket(BaseModel):
