@@ -8,9 +8,12 @@ from typing import Any
 
 from mypy_extensions import i64
 
-from rainband.acker.tree import Tree, anchor_of_all
+from rainband.acker.pending import COUNTER_BITS, INCARNATION_BITS
+from rainband.acker.tree import Tree, anchor_of_all, roots_behind
 from rainband.checkpoints.snapshot import Snapshot
 from rainband.errors import EmitRefused, FailTuple, RetryLater
+from rainband.topology.inspection import OWN_FAIL, REPLAYS
+from rainband.topology.plan import Plan
 from rainband.topology.tuples import Tuple
 from rainband.worker.bolts.processor import Processor
 from rainband.worker.bolts.retrying import RetryInPlace
@@ -27,8 +30,15 @@ BLOCKING_AHEAD = 32  # single tuples that a thread has in its queue, so that it 
 BATCHES_AHEAD = 2  # for `execute_batch`: one batch runs, and a full one may wait behind it
 
 
-def are_tracked(tups: list[Tuple]) -> bool:
-    return all(isinstance(tup._anchor, Tree) for tup in tups)
+def replaying_ordinals(plan: Plan) -> frozenset[int]:
+    """Return the indexes in `plan.root_tasks` of the tasks whose unfinished rows are replayed or restored."""
+    components = [plan.components[plan.component_of[task]] for task in plan.root_tasks]
+    return frozenset(
+        ordinal
+        for ordinal, component in enumerate(components)
+        if component.guarantee in (REPLAYS, OWN_FAIL)
+        or (plan.has_state and (component.seeks or component.kind != "spout"))
+    )
 
 
 class ConcurrentProcessor(Processor):
@@ -64,10 +74,15 @@ class ConcurrentProcessor(Processor):
             self.ahead = BATCHES_AHEAD if has_batches else BLOCKING_AHEAD
         self.is_refused = False  # set by its thread, which then returns the calls in its queue without making them
         self.is_cancelled = False
+        self.replaying_ordinals: frozenset[int] = frozenset()
 
     def cancel(self) -> None:
-        """Skip the queued calls of tracked tuples, so that `cleanup` comes in time. Nobody would replay the others."""
+        """Skip the queued calls whose rows will be replayed, so that `cleanup` comes in time."""
         self.is_cancelled = True
+
+    def will_be_replayed(self, tup: Tuple) -> bool:
+        ordinals = {root >> (COUNTER_BITS + INCARNATION_BITS) for root in roots_behind(tup._anchor)}
+        return bool(ordinals) and ordinals <= self.replaying_ordinals
 
     def note_slow_call(self, seconds: float) -> None:
         self.stats.slow_s = max(self.stats.slow_s, seconds)
@@ -186,7 +201,8 @@ class ConcurrentProcessor(Processor):
         self.runner.submit(call)
 
     def execute_on_thread(self, argument: Any) -> Any:
-        if self.is_refused or (self.is_cancelled and are_tracked(argument if self.batch_size else [argument])):
+        is_skipped = self.is_cancelled and all(map(self.will_be_replayed, argument if self.batch_size else [argument]))
+        if self.is_refused or is_skipped:
             raise RetryLater.planned(0.0)
         try:
             return self.callbacks.execute(argument)

@@ -490,6 +490,11 @@ class Burst(Spout):
         self.finish()
 
 
+class ReplayedBurst(Burst):
+    def fail(self, number):
+        self.emit([number], message_id=number)
+
+
 class Busy(Bolt):
     blocking = True
     calls = ()
@@ -503,9 +508,10 @@ class Busy(Bolt):
         self.calls += ("cleanup",)
 
 
-def test_a_stop_skips_only_the_queued_calls_of_tracked_tuples():
+@pytest.mark.parametrize(("spout", "executed"), [(ReplayedBurst, range(0, 10, 2)), (Burst, range(10))])
+def test_a_stop_skips_only_the_queued_calls_whose_rows_are_replayed(spout, executed):
     builder = TopologyBuilder("busy")
-    builder.set_spout("burst", Burst())
+    builder.set_spout("burst", spout())
     builder.set_bolt("busy", Busy()).shuffle_grouping("burst")
     IN_CALL.clear()
     GO.clear()
@@ -519,5 +525,5 @@ def test_a_stop_skips_only_the_queued_calls_of_tracked_tuples():
         worker.stop(bench.clock.now())
         GO.clear()
         IN_CALL.clear()
-    assert bench.instances("busy")[0].calls == (0, 2, 4, 6, 8, "cleanup")
+    assert bench.instances("busy")[0].calls == (*executed, "cleanup")
     assert bench.total("burst", "acked") == 0
