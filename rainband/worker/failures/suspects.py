@@ -91,12 +91,15 @@ class Suspects:
         # Bad rows that first failed between successes must not look like an outage when only their replays are left.
         may_be_outage = row.failed_with_many or successes == row.first_successes
         is_evidence = may_be_outage and row.batch_limit < row.smallest_failed
+        row.next_limit = FEW if row.batch_limit == WHOLE else ALONE
         if is_evidence and row.batch_limit == FEW:  # it takes that many rows to prove one more failed tuple
             bolt.failed_among_few += 1
             is_evidence = bolt.failed_among_few % FEW == 0
+            if min(bolt.suspects, bolt.failed_among_few) > FEW and not self.outages.every_try_counts:
+                # Nothing succeeds. The rows of the first small batch, alone, suffice to tell whether it is an outage.
+                row.next_limit = FEW
         row.failed_at_task = task
         row.smallest_failed = min(row.smallest_failed, row.batch_limit)
-        row.next_limit = FEW if row.batch_limit == WHOLE else ALONE
         if not self.outages.failed(task, successes, error, is_evidence, now):
             return IN_OUTAGE
         return COUNTED if row.batch_limit == ALONE else NARROWED

@@ -21,6 +21,14 @@ class AsyncStep(BatchStep):
         super().execute_batch(tups)
 
 
+class SlowStep(BatchStep):
+    max_in_flight = 1
+
+    async def execute_batch(self, tups):
+        await asyncio.sleep(1)
+        super().execute_batch(tups)
+
+
 class Pack(BatchStep):
     def execute_batch(self, tups):
         self.emit([tuple(tup["n"] for tup in tups)])
@@ -81,6 +89,15 @@ def test_batches_stay_whole_in_an_outage():
     service = run(Service(1000, outage=(0, 120)), builder)
     service.check_exact()
     assert service.saw_outage
+    assert service.batch_calls <= 120
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("rows", [300, 1000])
+def test_an_outage_does_not_queue_single_rows_at_a_slow_step(rows):
+    builder = chain(Reliable(), [SlowStep(), Plain()], config={"topology.message.timeout.secs": 30})
+    service = run(Service(rows, outage=(0, 40)), builder)
+    service.check_exact()
     assert service.batch_calls <= 120
 
 
