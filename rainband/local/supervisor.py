@@ -226,8 +226,8 @@ class LocalSupervisor:
             if worker.keeper.has_news:
                 if (part := worker.keeper.take_paced_part()) is not None:
                     self.parts.append(PassPart(self.name, self.incarnation, worker.assignment.topology_id, port, part))
-                else:
-                    self.core.heartbeat_at = now
+                else:  # not later with each pass, or a busy host would never send it
+                    self.core.heartbeat_at = min(self.core.heartbeat_at, now)
             if worker.state is WorkerState.CRASHED:
                 self._keep_heartbeat(port, now)
                 self._end(port, now, "exit code 1", from_outside=False)
