@@ -61,6 +61,8 @@ DELETE_BEFORE = f"""{PARSED}
 local stored = redis.call('HGET', KEYS[1], ARGV[1]) or '-1'
 if parsed(stored) < parsed(ARGV[2]) then redis.call('DEL', unpack(KEYS, 2)) end
 """
+# A replica refuses this. It changes no number, and needs no permission that WRITE_ONCE does not need.
+CHECK_WRITABLE = "redis.call('HSET', KEYS[1], ARGV[1], redis.call('HGET', KEYS[1], ARGV[1]) or '-1')"
 
 Command = tuple[Any, ...]
 
@@ -148,7 +150,7 @@ class RedisSink(TableSink):
         try:
             parts = encode_batch(tups, self._parts) or [[]]  # without rows, the number of the batch is still stored
             if batch.previous and not self._has_written(Batch(batch.previous)):
-                self._connected().run(("HDEL", BATCHES, ""))  # a replica, which may only be lagging, refuses this
+                self._connected().run(("EVAL", CHECK_WRITABLE, 1, BATCHES, batch.writer))  # a replica may be lagging
                 if not self._has_written(Batch(batch.previous)):  # it may have been promoted just now
                     self._report_lost_rows(self.context)
             if truncates:

@@ -354,6 +354,11 @@ class GrowingReader(QueryReader):
                     why = f"{changed[0]} is another one" if changed else f"the query now ends at {last[0]}"
                     problem = f"{why}, and lacks the last row that was read. New rows up to {value[0]} are skipped"
                     self.source.context.report_gap(f"{problem}. {self.start_over}")
+        elif self.awaits_replica and not is_found:
+            if set(self.recent).isdisjoint(map(_digest, self._before(connection, value, RECENT_ROWS))):
+                problem = f"the server has reached {value[0]} again, but lacks the last row that was read"
+                effect = "Unless that row was only updated or deleted, new rows up to it are skipped"
+                self.source.context.report_gap(f"{problem}. {effect}. {self.start_over}")
         self.identity = identity or self.identity
         self.awaits_replica = False
         if is_found or rows:

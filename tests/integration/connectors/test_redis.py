@@ -174,6 +174,19 @@ def test_the_rights_that_the_manual_names_suffice(server, client):
         assert stream.read() == notes(0, 2)
 
 
+def test_a_sink_that_may_not_delete_reports_a_loss_and_keeps_writing(server, client):
+    client.execute_command("ACL SETUSER appender on >word ~* +type +hget +hset +xadd +eval")
+    sink = prepared(RedisSink("out", url=f"redis://appender:word@127.0.0.1:{server.port}"))
+    reports = []
+    sink.context.report_error = sink.context.report_degraded = reports.append
+    batch = Batch("w-2")
+    batch.previous = "w-1"
+    sink.write(tuples("id text", notes(0, 2)), batch)
+    sink.cleanup()
+    assert "lacks rows" in str(reports[0])
+    assert entries(client) == notes(0, 2)
+
+
 def test_a_value_above_the_limit_of_the_server_is_one_dead_letter(server, client):
     client.config_set("proto-max-bulk-len", limit := 2 << 20)
     rows = [(0, "x" * limit), (1, "x" * (limit + 1)), (2, "x")]
