@@ -16,6 +16,13 @@ PAUSE_S = 0.2
 CLOSE_S = 2.0
 GRACE_S = 1.0  # so that a call that keeps to its own timeout raises its own error
 TOPIC = re.compile(r"[\w.-]{1,249}", re.ASCII)
+# What a broker's restart causes, while its partitions and groups move and its connections close.
+TRANSIENT_ERRORS = {
+    "NOT_LEADER_FOR_PARTITION", "LEADER_NOT_AVAILABLE", "FENCED_LEADER_EPOCH", "UNKNOWN_LEADER_EPOCH",
+    "OFFSET_NOT_AVAILABLE", "REPLICA_NOT_AVAILABLE", "NOT_COORDINATOR", "COORDINATOR_NOT_AVAILABLE",
+    "COORDINATOR_LOAD_IN_PROGRESS", "REQUEST_TIMED_OUT",
+    "_TRANSPORT", "_TIMED_OUT", "_TIMED_OUT_QUEUE", "_MSG_TIMED_OUT", "_WAIT_COORD", "_DESTROY_BROKER",
+}  # fmt: skip
 
 _per_thread = threading.local()
 
@@ -69,6 +76,14 @@ def denied_resource(error: Any) -> str:
     cause = error.args[0] if isinstance(error, KafkaException) else error
     name: str = cause.name() if isinstance(cause, KafkaError) else ""
     return name.rpartition("_AUTHORIZATION_FAILED")[0]
+
+
+def is_transient(error: Any) -> bool:
+    """Whether a broker's restart explains an error, which is then no answer to its request."""
+    from confluent_kafka import KafkaError, KafkaException
+
+    cause = error.args[0] if isinstance(error, KafkaException) else error
+    return isinstance(cause, TimeoutError) or (isinstance(cause, KafkaError) and cause.name() in TRANSIENT_ERRORS)
 
 
 def poll_for_denied_group(consumer: Any) -> Any:
