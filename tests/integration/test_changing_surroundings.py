@@ -15,10 +15,11 @@ from servers.kafka import KafkaBroker
 from servers.postgres import LogicalPostgres
 
 from kit.connectors import QUICK, serving, until
-from kit.logins import SECRET, Login, Relay, SecretFolder, SinkProbe, SpoutProbe, check_login
+from kit.logins import SECRET, Login, SecretFolder, SinkProbe, SpoutProbe, check_login
 from kit.needs import started
 from kit.notes import Note
 from kit.registry import Registry
+from kit.relay import Relay
 from rainband import LocalCluster, TopologyBuilder
 from rainband.connections.freshness import Freshness
 from rainband.formats import Avro

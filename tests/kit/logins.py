@@ -8,11 +8,8 @@ Describe the server with a `Login`, and pass one probe for each connector. All o
 Rows are pairs `(id, text)` from `kit.notes`.
 """
 
-import socket
-import socketserver
-import threading
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -39,47 +36,6 @@ class Login:
     secret_for: Callable
     set_password: Callable
     cut: Callable
-
-
-class Relay(socketserver.ThreadingTCPServer):
-    """Forwards connections to a port on loopback, so that a test can `cut` them without restarting a slow server."""
-
-    daemon_threads = True
-
-    def __init__(self, target_port):
-        super().__init__(("127.0.0.1", 0), socketserver.BaseRequestHandler)
-        self.port = self.server_address[1]
-        self.target_port = target_port
-        self.connections = set()
-        threading.Thread(target=self.serve_forever, args=[0.02], daemon=True).start()
-
-    def finish_request(self, client, address):
-        self.connections.add(client)
-        with suppress(OSError), socket.create_connection(("127.0.0.1", self.target_port)) as server:
-            answers = threading.Thread(target=_forward, args=[server, client], daemon=True)
-            answers.start()
-            _forward(client, server)
-            answers.join()
-        self.connections.discard(client)
-
-    def cut(self):
-        for connection in self.connections.copy():
-            with suppress(OSError):
-                connection.shutdown(socket.SHUT_RDWR)
-
-    def __exit__(self, *error):
-        self.shutdown()
-        self.cut()
-        self.server_close()
-
-
-def _forward(source, target):
-    with suppress(OSError):
-        target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        while data := source.recv(1 << 16):
-            target.sendall(data)
-    with suppress(OSError):
-        target.shutdown(socket.SHUT_RDWR)
 
 
 class SecretFolder:
@@ -167,55 +123,83 @@ class TableProbe:
         return [(row.left["id"], row.right and row.right["text"]) for row in self.collected.rows()]
 
 
+class ProbedJob:
+    """A topology with all probes, and the rows that were `sent` through each."""
+
+    def __init__(self, cluster, probes):
+        self.probes = {f"probe{number}": probe for number, probe in enumerate(probes)}
+        builder = StreamBuilder("probes")
+        for name, probe in self.probes.items():
+            probe.add_to(builder, name)
+        self.sent = []
+        self.running = cluster.submit(builder.create_topology(), config=QUICK)
+
+    def send_more(self):
+        rows = notes(len(self.sent), len(self.sent) + ROWS)
+        self.sent.extend(rows)
+        for probe in self.probes.values():
+            probe.send(rows)
+
+    @contextmanager
+    def sending_to_sinks_first(self):
+        """The other probes get the same rows after the block."""
+        rows = notes(len(self.sent), len(self.sent) + ROWS)
+        self.sent.extend(rows)
+        for probe in self.probes.values():
+            if isinstance(probe, SinkProbe):
+                probe.send(rows)
+        yield
+        for probe in self.probes.values():
+            if not isinstance(probe, SinkProbe):
+                probe.send(rows)
+
+    def missing(self):
+        counts = {name: len(set(self.sent) - set(probe.arrived())) for name, probe in self.probes.items()}
+        return {name: count for name, count in counts.items() if count}
+
+    def wait_until(self, look):
+        until(look, lambda: str((self.missing(), self.errors(), self.running.statistics().health)))
+
+    def pass_rows(self):
+        self.send_more()
+        self.wait_until(lambda: not self.missing())
+
+    def errors(self):
+        return "\n".join([f"{error.component}: {error.error}" for error in self.running.errors()])
+
+
+@contextmanager
+def probing(probes, secrets=None):
+    """Runs a job that must pass rows before and after the block, and lose none."""
+    with LocalCluster(secrets=secrets) as cluster:
+        job = ProbedJob(cluster, probes)
+        try:
+            job.pass_rows()
+            yield job
+            job.pass_rows()
+            statistics = job.running.statistics()
+            assert statistics.dead_letters == 0
+            assert statistics.restarts == 0
+            assert "s3cret" not in str(job.running.errors())
+        finally:
+            job.running.kill(wait_s=0)
+    for name, probe in job.probes.items():
+        arrived = probe.arrived()
+        assert sorted(arrived if probe.exactly_once else set(arrived)) == job.sent, name
+
+
 def check_login(login, *probes):
     """Rotates the password and cuts the connections under a running job, which must recover without losing a row.
 
     The secret changes only after every connector has failed with the old password.
     """
-    by_name = {f"probe{number}": probe for number, probe in enumerate(probes)}
-    builder = StreamBuilder("logins")
-    for name, probe in by_name.items():
-        probe.add_to(builder, name)
-    sent = []
-
-    def send_more():
-        rows = notes(len(sent), len(sent) + ROWS)
-        sent.extend(rows)
-        for probe in probes:
-            probe.send(rows)
-
-    def missing():
-        counts = {name: len(set(sent) - set(probe.arrived())) for name, probe in by_name.items()}
-        return {name: count for name, count in counts.items() if count}
-
-    def explain():
-        return missing(), running.errors(), running.statistics().health
-
-    def failed():
-        return {error.component for error in running.errors() if error.count}
-
     with TemporaryDirectory() as folder:
         secrets = SecretFolder(folder)
         login.set_password(PASSWORDS[0])
         secrets.store(SECRET, login.secret_for(PASSWORDS[0]))
-        with LocalCluster(secrets=secrets.path) as cluster:
-            running = cluster.submit(builder.create_topology(), config=QUICK)
-            try:
-                send_more()
-                until(lambda: not missing(), explain)
-                login.set_password(PASSWORDS[1])
-                login.cut()
-                send_more()
-                until(lambda: failed() >= by_name.keys(), explain)
-                secrets.store(SECRET, login.secret_for(PASSWORDS[1]))
-                send_more()
-                until(lambda: not missing(), explain)
-                statistics = running.statistics()
-                assert statistics.dead_letters == 0
-                assert statistics.restarts == 0
-                assert "s3cret" not in str(running.errors())
-            finally:
-                running.kill(wait_s=0)
-    for name, probe in by_name.items():
-        arrived = probe.arrived()
-        assert sorted(arrived if probe.exactly_once else set(arrived)) == sent, name
+        with probing(probes, secrets.path) as job:
+            login.set_password(PASSWORDS[1])
+            login.cut()
+            job.send_more()
+            job.wait_until(lambda: {each.component for each in job.running.errors() if each.count} >= job.probes.keys())
+            secrets.store(SECRET, login.secret_for(PASSWORDS[1]))

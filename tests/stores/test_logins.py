@@ -14,9 +14,10 @@ from servers.minio import BUCKET, USER, Minio
 from servers.mongodb import MongoDb
 
 from kit.kinesis import REGION, serving_kinesis
-from kit.logins import SECRET, Login, Relay, SinkProbe, SpoutProbe, TableProbe, check_login
+from kit.logins import SECRET, Login, SinkProbe, SpoutProbe, TableProbe, check_login
 from kit.needs import started
 from kit.notes import Note
+from kit.relay import Relay
 from rainband.sinks import CassandraSink, ClickHouseSink, DeltaSink, IcebergSink, KinesisSink, MongoSink
 from rainband.sources import FileSpout, KinesisSpout, MongoChanges
 from rainband.tables import CassandraTable, ClickHouseTable, MongoTable

@@ -13,9 +13,10 @@ from servers.postgres import LogicalPostgres
 from websockets.exceptions import ConnectionClosed
 from websockets.sync.server import serve
 
-from kit.logins import SECRET, Login, Relay, SinkProbe, SpoutProbe, TableProbe, check_login
+from kit.logins import SECRET, Login, SinkProbe, SpoutProbe, TableProbe, check_login
 from kit.needs import started
 from kit.notes import Note
+from kit.relay import Relay
 from rainband.sinks import HttpSink, RedisSink, SqlSink
 from rainband.sources import PostgresChanges, RedisStreamSpout, SqlSpout, SseSpout, WebSocketSpout
 from rainband.tables import RedisTable, SqlTable

@@ -10,8 +10,10 @@ from servers.brokers import MESSAGE_BYTES_MAX, Mosquitto
 from servers.daemon import program
 
 from kit.connectors import check_failing, check_query, one_more, piped, reading, serving, survive, until
+from kit.failover import RoundTripProbe, check_failover
 from kit.logins import SECRET, Login, SinkProbe, SpoutProbe, check_login
 from kit.notes import Note, notes
+from kit.relay import Relay
 from kit.sinks import FAULTS_S, writing
 from rainband.connections import freshness
 from rainband.formats import Json, Raw
@@ -220,3 +222,13 @@ def test_a_stale_packet_limit_is_asked_for_again_before_a_row_is_rejected(server
         assert "packets over 500" in write("id text", rows)[1]
         monkeypatch.setattr(freshness, "FRESH_S", 0)
         assert not write("id text", rows)
+
+
+def test_failover_contract(server, monkeypatch):
+    for name in "TIMEOUT_S", "KEEP_ALIVE_S":
+        monkeypatch.setattr(f"rainband.connections.mqtt.{name}", 3)
+    Topic(server, "moving")
+    with Relay(server.port) as relay:
+        url = relay.reroute(server.url)
+        spout = MqttSpout("moving", url=url, of=Note, client_id="moving")
+        check_failover(relay, RoundTripProbe(MqttSink("moving", url=url), spout, exactly_once=False))

@@ -2,6 +2,7 @@
 
 import json
 import os
+import socket
 from base64 import b64decode, urlsafe_b64encode
 from contextlib import ExitStack, closing, contextmanager, nullcontext, suppress
 from datetime import UTC, datetime
@@ -15,10 +16,12 @@ from servers.daemon import PASSWORD
 
 from kit.column_stores import task
 from kit.connectors import check_failing, check_query, one_more, piped, read_bounded, reading, serving, survive, until
+from kit.failover import RoundTripProbe, check_failover
 from kit.logins import SECRET, Login, SinkProbe, SpoutProbe, check_login
 from kit.notes import Note, notes
 from kit.queries import WRITTEN, Collect, written
 from kit.reading import keeping, kept
+from kit.relay import Relay
 from kit.sinks import tuples
 from rainband import Batch, FailTuple, LocalCluster, UsageError
 from rainband.connections.addresses import Address, Server
@@ -482,3 +485,27 @@ def test_a_filtered_mirror_reports_only_real_losses(server, is_running):
     send(2)
     mirror.request("STREAM.PURGE")
     assert ["up to 4 messages" in report for report in read_to_end(mirror.spout(), position)[1]] == [True]
+
+
+def test_failover_contract(server, monkeypatch):
+    for module in "connections", "sinks":
+        monkeypatch.setattr(f"rainband.{module}.nats.TIMEOUT_S", 2)
+    stream = Stream(server)
+    with Relay(server.port) as relay:
+        url = relay.reroute(server.url)
+        check_failover(relay, RoundTripProbe(stream.sink(url=url), stream.spout(url=url)))
+
+
+def test_a_hung_node_is_passed_and_then_tried_last(server, monkeypatch):
+    monkeypatch.setattr("rainband.connections.nats.TIMEOUT_S", 2)
+    monkeypatch.setattr("rainband.connections.nats._failed_at", {})
+    with socket.create_server(("127.0.0.1", 0)) as hung:
+        url = server.tls_url.replace("@", f"@127.0.0.1:{hung.getsockname()[1]},")
+        address = Address("test", NATS, url, "", {"ca": server.cert})
+        for _ in range(2):
+            with closing(NatsConnection(Server(address, url), "")) as nats:
+                assert "streams" in nats.request("INFO")
+        hung.setblocking(False)
+        hung.accept()[0].close()
+        with pytest.raises(BlockingIOError):
+            hung.accept()

@@ -12,10 +12,12 @@ from servers.brokers import MESSAGE_BYTES_MAX, RabbitMq
 from servers.daemon import program
 
 from kit.connectors import check_failing, check_query, one_more, piped, reading, serving, survive, until
-from kit.logins import SECRET, Login, Relay, SinkProbe, SpoutProbe, check_login
+from kit.failover import RoundTripProbe, check_failover
+from kit.logins import SECRET, Login, SinkProbe, SpoutProbe, check_login
 from kit.notes import Note, notes
 from kit.queries import topology_of
 from kit.reading import keeping, kept
+from kit.relay import Relay
 from kit.sinks import FAULTS_S, prepared, tuples, writing
 from rainband import Batch, FailTuple, LocalCluster
 from rainband.editor.previews import Previewer
@@ -315,3 +317,11 @@ def test_login_contract(server):
             SpoutProbe(RabbitSpout("login-in", secret=SECRET, of=Note), incoming.send, exactly_once=False),
             SinkProbe(RabbitSink("login-out", secret=SECRET), outgoing.rows, exactly_once=False),
         )
+
+
+def test_failover_contract(server):
+    Queue(server, "moving")
+    with Relay(server.port) as relay:
+        url = f"{relay.reroute(server.url)}/%2F?heartbeat=2"
+        spout = RabbitSpout("moving", url=url, of=Note)
+        check_failover(relay, RoundTripProbe(RabbitSink("moving", url=url), spout, exactly_once=False))
