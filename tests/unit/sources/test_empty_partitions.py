@@ -32,6 +32,7 @@ def job(monkeypatch):
     extents = {f"in-{number}": Extent(0, 0, "first") for number in range(PARTITIONS)}
     watcher = SimpleNamespace(errors=[], extents=extents, looks=1, problem="", cluster="", starts={})
     watcher.ident, watcher.stopped = 1, Event()
+    watcher.has_failed = False
     watcher.stops, watcher.renewals = None, 0
     consumer.incremental_assign = consumer.incremental_unassign = consumer.close = watcher.join = lambda *given: None
     read = source.KafkaReader.read
@@ -104,9 +105,11 @@ def test_a_partition_is_hidden_from_the_start_of_a_transaction_until_its_message
 
 def test_an_outage_holds_event_time_for_all_partitions(job):
     job.watcher.problem = "the broker is away"
+    job.watcher.has_failed = True
     job.arrive()
     assert len(job.spout.unread()) == PARTITIONS
     job.watcher.problem = ""
+    job.watcher.has_failed = False
     job.arrive()
     assert not job.spout.unread()
 
