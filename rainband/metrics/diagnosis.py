@@ -52,6 +52,7 @@ UNORDERED = "If the order does not matter, pass parallelism=2, which lets it sca
 READ_MORE = "Read more per call, or give it more tasks and workers."
 UNBLOCK = "If it waits for data there, set blocking = True, or return at once when there is no row."
 WAITING_SPOUTS = 0.3  # of a worker's time. They get about half of it while other tasks have work
+SLOWER_BOLT = 1.5  # a bolt that is this many times as busy as those spouts is the bottleneck instead
 SLOW_ROW_S = 0.001  # in next_tuple: a spout that needs less for a row does not wait
 UNDIVIDED = "Its grouping or topology.max.task.parallelism rules out more tasks. Change that, or make it faster."
 
@@ -222,10 +223,13 @@ def _waiting_spout(statistics: Statistics) -> Diagnosis | None:
     """Explain that spouts spend much of a worker's time in next_tuple, without computing."""
     spouts = [task for task in statistics.tasks if statistics.components[task.component].kind == "spout"]
     slow = [task for task in spouts if task.busy > SLOW_ROW_S * task.emitted_per_s]
+    bolts = [task for task in statistics.tasks if statistics.components[task.component].kind == "bolt"]
+    # Calls off the loop also count as busy while such a spout delays their results.
+    busiest_bolt = max([task.busy for task in bolts if not task.concurrency], default=0.0)
     for load in statistics.worker_loads:
         tasks = [task for task in slow if (task.host, task.port) == (load.host, load.port)]
         busy = sum(task.busy for task in tasks)
-        if min(busy, load.loop - load.cpu - load.starved) >= WAITING_SPOUTS:
+        if min(busy, load.loop - load.cpu - load.starved) >= WAITING_SPOUTS and busiest_bolt < SLOWER_BOLT * busy:
             name = max(tasks, key=lambda task: task.busy).component
             if statistics.components[name].busy >= FULL:
                 return _slow_source(statistics.components[name])

@@ -93,3 +93,9 @@ def test_bolts_in_another_worker_are_kept_busy():
 @pytest.mark.parametrize(("last", "rate"), [(Work(0), 50), (Call(), 50), (Commit(), 25)])
 def test_a_lone_slow_spout_keeps_its_rate(last, rate):
     assert run([Rows(0.02)], [Work(0), last])[1] >= 0.95 * rate
+
+
+def test_a_much_slower_bolt_is_the_bottleneck_instead():
+    statistics, _ = run([Rows(0.005)], [Work()])
+    assert statistics.components["spout0"].busy > 0.3
+    assert statistics.diagnosis.component == "bolt0"
