@@ -41,15 +41,13 @@ def test_the_install_from_a_git_url_runs_the_first_job(tmp_path):
 
 def test_the_table_of_speed_has_the_stored_results():
     results = json.loads((ROOT / "docs" / "benchmarks" / "results.json").read_text())
-    for name in "peers", "combined", "unacked", "keys", "backlog":
+    for name in "everyday", "whole-jobs":
         assert f"Measured with rainband {results['runs'][name]['rainband']} " in README
+        assert results["runs"][name]["build"] in README
 
-    engines = ("rainband_1", "storm_1", "rainband_2", "storm_2")
-    jobs = results["peers"]["each"], results["combined"]["combined"]
-    rates = [job[engine]["rounds"] for job in jobs for engine in engines]
-    cells = [[rate / 1e6 for rate in rounds] for rounds in rates]
-    for job in "dataclass/10", "dataclass/100000":
-        cells += [results["keys"][job][engine] for engine in ("rainband", "bytewax")]
-    shown = [float(figure) for cell in re.findall(r"\| ([\d.]+) \(([\d.]+)–([\d.]+)\)", README) for figure in cell]
+    cells = [results["everyday"]["rounds"]["words"][engine] for engine in ("streams", "pathway", "loop")]
+    cells += [results["whole-jobs"]["orders"][engine] for engine in ("rainband", "pathway", "loop")]
+    figures = re.findall(r"\| ([\d.]+) \(([\d.]+)–([\d.]+)\)", README.replace(",", ""))
+    shown = [float(figure) for cell in figures for figure in cell]
     expected = [pick(rounds) for rounds in cells for pick in (median, min, max)]
     assert shown == pytest.approx(expected, rel=0.005, abs=0.005)
