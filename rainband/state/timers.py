@@ -190,6 +190,11 @@ class Timers(SavedPart):
         self.rows.put(row, ABSENT if at is None else (at, self.number))
         self.queue.changed(row)
 
+    def discard(self, place: object) -> None:
+        """Cancel the timer of a pair (key, name), if there is one."""
+        if self.rows.get(place) is not ABSENT:
+            self.put(place, None)
+
     def adopt(self, row: Row, saved: Saved) -> None:
         number = saved[2]
         assert isinstance(number, float)
@@ -231,7 +236,11 @@ class Timers(SavedPart):
 
 
 class OtherTimers(Timers):
-    """Timers that `clock` fires instead of the event clock, by a call of `callback`. They are saved as `part`."""
+    """Timers that `clock` fires instead of the event clock, by a call of `callback`. They are saved as `part`.
+
+    If state expires, `unfinished` has each timer that has fired and not yet succeeded, with the time whose state it
+    sees. It is saved too, because a restored watermark may be later.
+    """
 
     def __init__(self, call: Call, part: str, callback: str) -> None:
         Timers.__init__(self, call)
@@ -239,11 +248,18 @@ class OtherTimers(Timers):
         self.callback = callback
         self.clock = -FOREVER
         self.drained_at = -FOREVER  # the task's time when none was last due. One set in the past is due from then
+        self.unfinished = Timers(call)
 
     def write(self, key: object, name: object, at: float | None) -> None:
         """Set a timer as part of the current call. None cancels it."""
         self.take_part()
         self.written[key, name] = at
+
+    def keep(self) -> None:
+        if self.unfinished.rows.size > 0:
+            for place in self.written:
+                self.unfinished.discard(place)
+        Timers.keep(self)
 
 
 class CheckpointTimers(OtherTimers):
@@ -270,7 +286,7 @@ class CheckpointTimers(OtherTimers):
         for key, name in self.asked:
             self.written[key, (name, self.last_snapshot)] = float(self.last_snapshot)
             self.has_new = True
-        Timers.keep(self)
+        OtherTimers.keep(self)
 
     def forget(self) -> None:
         self.asked.clear()

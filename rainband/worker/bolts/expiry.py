@@ -49,6 +49,8 @@ class StateExpiry:
             clock = min(clock, self.due_time(waits.real, waits.real.next_at()))
         if waits.checkpoints.rows.size > 0:
             clock = min(clock, waits.checkpoints.drained_at)
+        for timers in waits.timers:
+            clock = min(clock, timers.unfinished.next_at())
         self.clock = max(self.clock, clock)
         for table in self.state.tables.values():
             # After a stop, a watermark that follows the wall clock may still be the one from the savepoint.
@@ -69,7 +71,7 @@ class StateExpiry:
         holds: dict[int, tuple[float, Tuple]] = {}
         for work in self.list_unfinished():
             if not isinstance(work, Tuple):
-                earliest = min(earliest, work.time, work.due_at)
+                earliest = min(earliest, work.time)
             elif work._source.timed and work.time < self.watermark:
                 hold = self.tuple_holds.get(id(work), (max(work.time, self.scanned_watermark), work))
                 holds[id(work)] = hold
@@ -97,6 +99,11 @@ class StateExpiry:
         if timers is self.waits.real:
             return max(at, timers.drained_at)
         return timers.drained_at if timers is self.waits.checkpoints else END
+
+    def first_due_time(self, timers: OtherTimers, place: object, at: float) -> float:
+        """As `due_time`, but a timer that fires again after a restore sees what it saw the first time."""
+        first_try = timers.unfinished.rows.get(place)
+        return first_try[0] if isinstance(first_try, tuple) else self.due_time(timers, at)
 
     def restore(self, watermark: float) -> None:
         self.waits.checkpoints.drained_at = watermark

@@ -79,10 +79,10 @@ class Job:
         self.source = PushSource(outputs=["key", "action", "at"], event_time=event_time)
         self.submit(bolt)
 
-    def submit(self, bolt, **options):
+    def submit(self, bolt, tasks=1, **options):
         builder = TopologyBuilder("job", self.config)
         builder.set_spout("rows", self.source)
-        builder.set_bolt("digest", bolt).fields_grouping("rows", ["key"])
+        builder.set_bolt("digest", bolt, tasks).fields_grouping("rows", ["key"])
         self.running = self.cluster.submit(builder.create_topology(), **options)
 
     def put(self, keys, action, at=None):
@@ -150,6 +150,37 @@ def test_a_retried_timer_keeps_its_due_time(cluster, kind):
     job.running.activate()
     cluster.advance(8 * TTL_S)
     assert (job.emitted(), job.count_keys()) == ([("a", (1, 1, 1))], 0)
+
+
+@pytest.mark.parametrize(
+    ("kind", "config"), [(Digest, {}), (Digest, ON_DISK), (AsyncDigest, {}), (BlockingDigest, ON_DISK)]
+)
+def test_a_retried_timer_keeps_its_event_time_through_a_kill_and_a_rescaling(cluster, kind, config):
+    job = Job(cluster, kind(down_until=15), config, event_time="at")
+    job.put("abc", "collect", at=-1000)
+    cluster.advance(3)
+    job.put("z", "add", at=-900)
+    cluster.advance(3)
+    cluster.kill_worker()
+    cluster.advance(3)
+    job.submit(kind(down_until=15), tasks=2, replace=True, wait_s=0)
+    job.put("z", "add", at=-890)
+    cluster.advance(15)
+    assert sorted(job.emitted()) == [(key, (1, 1, 1)) for key in "abc"]
+    job.put("z", "add", at=-880)
+    cluster.advance(2)
+    assert job.count_keys() == 1
+
+
+def test_a_timer_that_is_given_up_stops_holding_expiry(cluster):
+    class Broken(Digest):
+        def report(self):
+            raise ValueError("a bug")
+
+    job = Job(cluster, Broken())
+    job.put("a", "collect")
+    cluster.advance(8 * TTL_S)
+    assert (len(job.running.dead_letters().letters), job.count_keys()) == (1, 0)
 
 
 @each_kind
