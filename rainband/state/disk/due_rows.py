@@ -115,34 +115,44 @@ class Expiry:
         self.rows = rows
         self.dated = BEFORE_ALL
         self.undated = UNDATED
-        self.next_at = -FOREVER  # nothing in the database expires before this clock
+        self.has_undated = True
+        self.oldest_change = -FOREVER  # no row after `dated` was last changed before this time
         self.size = 0
 
     def rewind(self) -> None:
         """The database has changed."""
-        self.dated, self.undated, self.next_at = BEFORE_ALL, UNDATED, -FOREVER
+        self.dated = BEFORE_ALL
+        self.undated = UNDATED
+        self.has_undated = True
+        self.oldest_change = -FOREVER
 
     def expire_some(self) -> bool:
         """Look at more rows than were added since the last time. Returns whether there were any."""
-        clock = self.table.expiry_clock
+        until = self.table.expiry_clock - 2.0 * self.table.ttl_s
         pages = 0
-        if clock != -FOREVER and clock >= self.next_at:
+        if until != -FOREVER:
             added = max(0, min(len(self.rows.changed), self.rows.size - self.size))
-            while pages * self.rows.page_rows <= 2 * added and self.expire_page(clock):
+            while pages * self.rows.page_rows <= 2 * added and (page := self.read_page(until)):
+                for entry in page:
+                    self.table.expire_row(self.rows.adopt(self.rows.decode(entry[3])))
                 pages += 1
         self.size = self.rows.size
         return pages > 0
 
-    def expire_page(self, clock: float) -> bool:
-        """Returns whether it had rows."""
-        stored, kept_s, limit = self.rows.stored, 2.0 * self.table.ttl_s, self.rows.page_rows
-        page = stored.due_after(self.dated, clock - kept_s, limit)
+    def read_page(self, until: float) -> list[Any]:
+        """Return the next rows that were last changed up to `until`, or else those without a time."""
+        stored = self.rows.stored
+        limit = self.rows.page_rows
+        page: list[Any] = []
+        if self.oldest_change <= until:
+            page = stored.due_after(self.dated, until, limit)
+            if len(page) < limit:
+                self.oldest_change = stored.first_due(until)
         if page:
             self.dated = page[-1][:3]
-        elif page := stored.due_after(self.undated, FOREVER, limit):
-            self.undated = page[-1][:3]
-        else:
-            self.next_at = stored.first_due(clock - kept_s) + kept_s
-        for found in page:
-            self.table.expire_row(self.rows.adopt(self.rows.decode(found[3])))
-        return len(page) > 0
+        elif self.has_undated:
+            page = stored.due_after(self.undated, FOREVER, limit)
+            self.has_undated = len(page) == limit
+            if page:
+                self.undated = page[-1][:3]
+        return page

@@ -1,10 +1,12 @@
 """Expiry frees state, but never passes work that is still due."""
 
 import asyncio
+from unittest.mock import patch
 
 import pytest
 
 from rainband import ListState, LocalCluster, MapState, State, StatefulBolt, TopologyBuilder
+from rainband.checkpoints.database_tables import DatabaseTable
 from rainband.sources import PushSource
 from rainband.state.collections import MapTable
 from rainband.state.rows import rows_of
@@ -209,6 +211,16 @@ def test_a_waiting_row_holds_expiry_at_its_event_time(cluster, kind, restarts):
     job.put("b", "add", at=210)
     cluster.advance(2)
     assert (job.emitted(), job.count_keys()) == ([("a", (1, 1, 1))], 1)
+
+
+def test_rounding_does_not_make_expiry_query_the_database_in_each_pass(cluster):
+    job = Job(cluster, Digest(), ON_DISK, event_time="at")
+    job.put("a", "add", at=0.1)
+    job.put("b", "add", at=0.1 + 2 * TTL_S)  # subtracting it again gives less than 0.1
+    cluster.advance(3)
+    with patch.object(DatabaseTable, "due_after", return_value=[]) as query:
+        cluster.advance(2)
+    assert query.call_count == 0
 
 
 def test_a_flow_of_very_late_bad_rows_does_not_stop_expiry(cluster):
