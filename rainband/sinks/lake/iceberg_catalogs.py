@@ -1,4 +1,4 @@
-"""Opens a catalog of Iceberg, with the timeouts that PyIceberg lacks."""
+"""Opens an Iceberg catalog, with the timeouts that PyIceberg lacks."""
 
 from __future__ import annotations
 
