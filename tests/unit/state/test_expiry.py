@@ -129,14 +129,14 @@ def test_a_timer_sees_the_state_of_its_due_time_after_a_stop(cluster, tmp_path, 
 
 
 @pytest.mark.parametrize(("kind", "keys"), [(Digest, 300), (AsyncDigest, 100), (BlockingDigest, 4)])
-@pytest.mark.parametrize("event_time", [None, "at"])
-def test_overdue_timers_fire_before_the_backlog_of_a_pause(cluster, kind, keys, event_time):
+@pytest.mark.parametrize(("event_time", "lag_s"), [(None, 0), ("at", 0), ("at", 1000)])
+def test_overdue_timers_fire_before_the_backlog_of_a_pause(cluster, kind, keys, event_time, lag_s):
     job = Job(cluster, kind(), event_time=event_time)
-    job.put(range(keys), "collect")
-    job.put(range(keys), "add")
+    job.put(range(keys), "collect", at=cluster.now - lag_s)
+    job.put(range(keys), "add", at=cluster.now - lag_s)
     job.running.deactivate()
     cluster.advance(3 * TTL_S)
-    job.put(reversed(range(keys)), "add")
+    job.put(reversed(range(keys)), "add", at=cluster.now - lag_s)
     job.running.activate()
     cluster.advance(1)
     assert sorted(job.emitted()) == [(key, (2, 2, 2)) for key in range(keys)]
@@ -159,16 +159,16 @@ def test_a_retried_timer_keeps_its_due_time(cluster, kind):
 )
 def test_a_retried_timer_keeps_its_event_time_through_a_kill_and_a_rescaling(cluster, kind, config):
     job = Job(cluster, kind(down_until=15), config, event_time="at")
-    job.put("abc", "collect", at=-1000)
+    job.put("aabbcc", "collect", at=-1000)
     cluster.advance(3)
-    job.put("z", "add", at=-900)
+    job.put("az", "add", at=-900)  # which would reset the state if it overtook the timer
     cluster.advance(3)
     cluster.kill_worker()
     cluster.advance(3)
     job.submit(kind(down_until=15), tasks=2, replace=True, wait_s=0)
     job.put("z", "add", at=-890)
     cluster.advance(15)
-    assert sorted(job.emitted()) == [(key, (1, 1, 1)) for key in "abc"]
+    assert sorted(job.emitted()) == [(key, (2, 2, 2)) for key in "abc"]
     job.put("z", "add", at=-880)
     cluster.advance(2)
     assert job.count_keys() == 1
