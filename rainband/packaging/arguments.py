@@ -59,6 +59,16 @@ def bind_words(signature: Signature, words: Sequence[str], shown: str) -> BoundA
     return signature.bind(*positional, **named)
 
 
+def describe_usage(signature: Signature) -> str:
+    """Return the words that a function takes, such as `-- PATH [limit=VALUE]`."""
+    words = []
+    for name, parameter in signature.parameters.items():
+        if parameter.kind is not Parameter.VAR_KEYWORD:
+            word = f"{name}=VALUE" if parameter.kind is Parameter.KEYWORD_ONLY else name.upper()
+            words.append(word if parameter.default is Parameter.empty else f"[{word}]")
+    return " ".join(["--", *words]) if words else ""
+
+
 def _types_of(parameter: Parameter) -> set[str]:
     """The type names in an annotation, which may be a string. `int | None` counts as `int`."""
     if parameter.annotation is Parameter.empty:

@@ -16,7 +16,7 @@ from typing import Any
 
 from rainband.errors import RainbandError, UsageError, UserCodeFailed, did_you_mean
 from rainband.packaging import imports
-from rainband.packaging.arguments import bind_words
+from rainband.packaging.arguments import bind_words, describe_usage
 from rainband.packaging.located import Located, is_installed, locate
 from rainband.topology.builder import TopologyBuilder
 from rainband.topology.graph import Topology
@@ -261,9 +261,8 @@ def _called(function: Callable[..., Any], name: str, arguments: list[str], locat
             bound = bind_words(signature, arguments, f"{shown}:{name}")
             parameters, keywords = bound.args, bound.kwargs
     except TypeError:
-        raise UsageError(
-            f"{name}{signature} in {shown} cannot take {len(arguments)} arguments", f"Write {shown}:{name} -- ARGS"
-        ) from None
+        problem = f"{name}{signature} in {shown} cannot take {len(arguments)} arguments"
+        raise UsageError(problem, f"Write {shown}:{name} {describe_usage(signature)}".rstrip()) from None
     except ValueError:  # some built-in functions have no signature: just call them
         pass
     try:

@@ -119,6 +119,13 @@ def test_what_is_wrong_with_the_name(project: Path, name: str, arguments: list[s
     assert "\n" not in str(caught.value)
 
 
+def test_the_advice_shows_which_arguments_need_a_name(project):
+    file = project / "named_job.py"
+    file.write_text("def topology(source, *, path: str, limit: int = 3): ...")
+    with pytest.raises(UsageError, match=r":topology -- SOURCE path=VALUE \[limit=VALUE\]"):
+        load_topology(file, "topology", ["a", "b"])
+
+
 def test_an_invalid_topology_keeps_its_problems(project: Path) -> None:
     with pytest.raises(InvalidTopology) as caught:
         load_topology(project / "wc_file.py", "invalid")
