@@ -352,6 +352,7 @@ class SupervisorCore:
                 reply.damaged.get(of, ()),
                 reply.paces.get(of, 0.0),
                 of in reply.short_messages,
+                slow_interval_s=reply.slow_intervals.get(of, 0.0),
             )
             for of, number in reply.checkpoints.items()
         }

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import os
+from itertools import cycle
 from multiprocessing import Pool
 from unittest.mock import patch
 
+import pytest
+
 from rainband.checkpoints.file_chain import Mirror
 from rainband.nimbus.checkpointing.coordinator import CheckpointCoordinator
-from rainband.worker.checkpointing import protocol
+from rainband.worker.checkpointing import pace, protocol
 from simulation.dense import run_mirrored, run_on_disk, run_paced
 from simulation.faults import draw_faults
 from simulation.options import draw, with_state
@@ -52,6 +55,14 @@ def test_chains_that_take_turns_are_consistent_and_one_that_misses_changes_is_fo
 def test_a_worker_that_misses_the_end_of_a_chain_is_found() -> None:
     with Pool(os.cpu_count()) as pool:
         assert any("C6" in violation for violation in pool.map(run_without_announcements, range(1, 5), 1))
+
+
+@pytest.mark.parametrize("seed", range(1, 161 if os.environ.get("RAINBAND_LONG") else 6, 4))
+def test_slow_intervals_that_come_and_go_break_no_law(seed, monkeypatch):
+    pauses_s = cycle([1.5, *[0.0] * 10])
+    monkeypatch.setattr(pace, "pause_after_save", lambda took_s: next(pauses_s))
+    violation, _ = run_cluster(seed)
+    assert not violation
 
 
 def test_a_whole_cluster_with_faults_breaks_no_law() -> None:

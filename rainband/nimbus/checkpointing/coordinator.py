@@ -13,7 +13,7 @@ from __future__ import annotations
 from functools import partial
 
 from rainband.nimbus.checkpointing.manifests import Manifests, WriteResult
-from rainband.nimbus.checkpointing.pace import ClusterPace
+from rainband.nimbus.checkpointing.pace import ClusterPace, find_slow_interval
 from rainband.nimbus.deploys.early_copies import EarlyCopies
 from rainband.nimbus.entries import TopologyEntry
 from rainband.nimbus.placement import assignments
@@ -60,6 +60,7 @@ class CheckpointCoordinator:
     def reply_to(self, supervisor: str, now: float) -> HeartbeatReply:
         """The fields of a reply that are about checkpoints."""
         durable, damaged, paces = {}, {}, {}
+        slow_intervals = {}
         for known in self._topologies.on(supervisor):
             entry, topology_id = known.entry, known.entry.topology_id
             last = self._topologies.last_checkpoint(entry)
@@ -69,6 +70,8 @@ class CheckpointCoordinator:
                 damaged[topology_id] = names
             if (pace_s := self._pace_s(entry, last, now)) is not None:
                 paces[topology_id] = pace_s
+            elif last is not None and (interval_s := find_slow_interval(last)):
+                slow_intervals[topology_id] = interval_s
         confirmed = self._savepoints.complete(durable, now)  # this may choose a savepoint, whose files are then wanted
         return HeartbeatReply(
             checkpoints=confirmed,
@@ -77,6 +80,7 @@ class CheckpointCoordinator:
             damaged=damaged,
             paces={topology_id: pace_s for topology_id, pace_s in paces.items() if pace_s},
             short_messages=tuple(paces),
+            slow_intervals=slow_intervals,
         )
 
     def add_report(self, topology: KnownTopology, slot: Slot, worker: WorkerHeartbeat, now: float, wall: float) -> None:
@@ -157,4 +161,6 @@ class CheckpointCoordinator:
             return None
         if entry.row.lacks_manifests:  # a short confirmation could overtake the assignment with the mark of the gap
             return None
-        return None if self._savepoints.damaged_in(entry.topology_id, last) else self.pace.grant(last, now)
+        if find_slow_interval(last) or self._savepoints.damaged_in(entry.topology_id, last):
+            return None
+        return self.pace.grant(last, now)

@@ -1,7 +1,7 @@
 """Grants topologies a faster pace of checkpoints, within what the store can take. Pure.
 
 Each checkpoint is one write to the store, during which Nimbus does nothing else. So the topologies that are taking
-checkpoints at a fast pace share one rate. Nimbus never slows a topology down beyond its usual interval.
+checkpoints at a fast pace share one rate. That never slows a topology down beyond its usual interval.
 """
 
 from __future__ import annotations
@@ -20,6 +20,11 @@ def offered_s(checkpoint: Checkpoint) -> float:
     """The fastest pace that all its workers can afford, or 0 if one of them offers none."""
     offers = [part.pace_s or part.shared_pace_s for part in checkpoint.parts]
     return max(offers) if offers and min(offers) > 0 else 0.0
+
+
+def find_slow_interval(checkpoint: Checkpoint) -> float:
+    """Return the longest interval that one of its workers needs, or 0. Any worker may start the next checkpoint."""
+    return max([part.slow_interval_s for part in checkpoint.parts], default=0.0)
 
 
 class ClusterPace:

@@ -1,6 +1,7 @@
 """Sources with very many partitions: the work for each stays constant, and their positions are stored or reported."""
 
 from collections import Counter
+from itertools import pairwise
 from pathlib import Path
 from random import Random
 
@@ -227,3 +228,25 @@ def test_deleted_files_are_forgotten_and_their_names_can_return(cluster, tmp_pat
     rows = [int(line) for (line,) in kept(running)] if has_state else SEEN.elements()
     assert sorted(rows) == list(range(24))
     assert len(tracker.since) <= len(tracker.used) <= 6
+
+
+def test_other_workers_keep_the_interval_that_a_large_position_needs(cluster, tmp_path, monkeypatch):
+    saves = []
+    note_snapshot = pace.WorkerPace.note_snapshot
+
+    def save_slowly(worker_pace, snapshot):
+        if snapshot.positions:
+            saves.append(snapshot.now)
+            snapshot.large_positions_s = 0.1 if snapshot.now < 5 else 0.0
+        note_snapshot(worker_pace, snapshot)
+
+    monkeypatch.setattr(pace.WorkerPace, "note_snapshot", save_slowly)
+    config = {"topology.spout.wait.ms": 100, "topology.workers": 2}
+    running = cluster.submit(keeping(FileSpout(tmp_path, follow=True, outputs=["line"]), config=config))
+    for number in range(20):
+        add_files(tmp_path, [number])
+        cluster.advance(0.5)
+    assert len({task.port for task in running.statistics().tasks}) == 2
+    gaps = {earlier: later - earlier for earlier, later in pairwise(saves)}
+    assert min(gap for at, gap in gaps.items() if at < 5) > 1.4
+    assert max(gap for at, gap in gaps.items() if at >= 5) < 1.4
