@@ -16,7 +16,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 import rainband.build
-from kit import bench, costs, leaks
+from kit import bench, costs, leaks, outer_cases
 from kit.settled import assert_settled
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -30,6 +30,8 @@ settings.load_profile("any machine")
 def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.register(costs)
     config.pluginmanager.register(leaks)
+    if os.environ.get("RAINBAND_OUTER_CASES"):
+        config.pluginmanager.register(outer_cases)
     gc.set_threshold(10_000)  # as the command line does
 
 
@@ -83,6 +85,16 @@ def small_heap() -> None:
     """Many tests collect garbage, and would search all that earlier files have imported and cached."""
     gc.collect()
     gc.freeze()
+
+
+@pytest.fixture(scope="module")
+def without_pandas(tmp_path_factory):
+    """Child processes lack pandas, as with rainband[sql]. Arrow would import it, which is a third of their start."""
+    folder = tmp_path_factory.mktemp("hidden")
+    (folder / "pandas.py").write_text("raise ModuleNotFoundError('there is no pandas', name='pandas')")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("PYTHONPATH", str(folder), prepend=os.pathsep)
+        yield
 
 
 @pytest.fixture

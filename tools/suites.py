@@ -44,6 +44,8 @@ RUFF = Stage(
 MYPY = Stage("mypy", f"{BIN}/mypy")
 KILL = "tests/integration/test_exactly_once.py::test_counts_are_exact_whatever_is_killed"
 IN_PROCESS = "tests/examples tests/unit"
+# The slow tests of each are a stage of their own, so that no core is idle at the end.
+COSTLY_FOLDERS = ["tests/unit/local", "tests/examples", "tests/unit/promises", "tests/unit/state"]
 REAL_PROCESSES = "tests/faults tests/integration"
 STORES_IN_CI = (
     "tests/stores/quick tests/stores/test_cassandra.py::test_kills_and_deploys"
@@ -148,10 +150,13 @@ def full() -> list[Step]:
     patient = "--timeout=2400"
     # Each is one process, because every xdist worker collects all tests again. The longest start first.
     # With a lower priority than this, one long simulation could wait for the cores until it times out.
+    slow = f"nice -n 5 {BUILT} {patient} -m slow"
+    uncompiled = f"nice -n 5 env RAINBAND_OUTER_CASES=1 {ON_NEWEST} {patient}"
     computing = [
-        Stage("slow tests", f"nice -n 5 {BUILT} {patient} -m slow {IN_PROCESS}"),
+        Stage("slow tests", f"{slow} tests/unit {' '.join(f'--ignore={path}' for path in COSTLY_FOLDERS)}"),
         Stage("simulations", f"nice -n 5 {PLAIN} {patient} tests/simulation"),
-        Stage("uncompiled tests", f"nice -n 5 {ON_NEWEST} {patient} -m 'not slow' {IN_PROCESS}"),
+        Stage("uncompiled tests", f"{uncompiled} -m 'not slow' {IN_PROCESS}"),
+        *(Stage(f"slow tests: {Path(path).name}", f"{slow} {path}") for path in COSTLY_FOLDERS),
         Stage("Beam", f"{BEAM} -m 'not slow' tests/beam"),
         Stage("Beam's own tests", f"{beams_own(BEAMS_QUICK)} -k 'not with_sdf'"),
     ]

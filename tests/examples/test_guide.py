@@ -46,5 +46,6 @@ ALONE = [page for page in GUIDE if blocks_of(page.read_text()) and not (needs_a_
 
 @pytest.mark.slow
 @pytest.mark.parametrize("page", ALONE, ids=name_of)
+@pytest.mark.usefixtures("without_pandas")
 def test_a_page_prints_what_it_shows(page, tmp_path):
     Reader(tmp_path).follow(page.read_text())

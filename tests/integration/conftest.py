@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator
 
 import pytest
@@ -30,16 +29,6 @@ def postgres() -> Iterator[Postgres]:
     made.start()
     yield made
     made.close()
-
-
-@pytest.fixture(scope="module")
-def without_pandas(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
-    """Child processes lack pandas, as with rainband[sql]. Arrow would import it, which is a third of their start."""
-    folder = tmp_path_factory.mktemp("hidden")
-    (folder / "pandas.py").write_text("raise ModuleNotFoundError('there is no pandas', name='pandas')")
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("PYTHONPATH", str(folder), prepend=os.pathsep)
-        yield
 
 
 @pytest.fixture(scope="module")

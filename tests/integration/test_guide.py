@@ -8,5 +8,6 @@ PAGES = [page for page in GUIDE if needs_a_cluster(page) and not needs_a_server(
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.relative_to(DOCS).as_posix())
+@pytest.mark.usefixtures("without_pandas")
 def test_a_page_prints_what_it_shows(page, tmp_path):
     Reader(tmp_path).follow(page.read_text())

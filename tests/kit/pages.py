@@ -84,10 +84,11 @@ class Reader:
         self.folder.mkdir()
         self.terminals = contextlib.ExitStack()
         self.has_cluster = False
+        import_path = [str(Path(rainband.__file__).parents[1]), os.environ.get("PYTHONPATH")]
         self.environment = os.environ | {
             "HOME": str(folder),
             "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
-            "PYTHONPATH": str(Path(rainband.__file__).parents[1]),
+            "PYTHONPATH": os.pathsep.join(filter(None, import_path)),
         }
 
     def follow(self, text):

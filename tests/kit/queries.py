@@ -7,6 +7,7 @@ import warnings
 from collections import Counter
 from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
+from functools import cache
 from pathlib import Path
 from typing import NamedTuple
 
@@ -18,7 +19,7 @@ from rainband.sql import Query
 BEGIN = datetime(2024, 3, 1, tzinfo=UTC)
 COLUMNS = "id BIGINT, k TEXT, v BIGINT, tags TEXT[], t TIMESTAMPTZ"
 WINDOWS = """
-    SET TimeZone = 'UTC';
+    SET GLOBAL TimeZone = 'UTC';
     CREATE MACRO hop(source, moment, step, size) AS TABLE
         SELECT * EXCLUDE (back), time_bucket(step, moment, to_timestamp(0)) - back * step AS window_start,
             window_start + size AS window_end
@@ -68,11 +69,16 @@ def table(folder, name, rows, *, delay_s=3, columns=COLUMNS, **options):
     return f"CREATE TABLE {name} ({columns}{watermark}) WITH (connector = 'file', path = '{path}'{more});\n"
 
 
+@cache
+def open_duckdb():
+    """Opening a database costs more than most queries, so they share one, and create only temporary tables."""
+    return duckdb.connect(config={"threads": 1}).execute(WINDOWS)
+
+
 def in_duckdb(folder, query, columns=None):
-    with duckdb.connect(config={"threads": 1}) as database:
-        database.execute(WINDOWS)
+    with open_duckdb().cursor() as database:
         for path in Path(folder).glob("*.jsonl"):
-            database.execute(f"CREATE TABLE {path.stem} ({(columns or {}).get(path.stem, COLUMNS)})")
+            database.execute(f"CREATE TEMP TABLE {path.stem} ({(columns or {}).get(path.stem, COLUMNS)})")
             if path.stat().st_size:
                 database.execute(f"COPY {path.stem} FROM '{path}' (FORMAT json)")
         query = re.sub(r"\b(TUMBLE|HOP)\((\w+)", r"\1('\2'", query)

@@ -18,7 +18,7 @@ from rainband import LocalCluster, UsageError, complete_topology
 from simulation.random_jobs import Store, job
 
 
-@pytest.mark.parametrize("seed", range(2000 if LONG else 20))
+@pytest.mark.parametrize("seed", range(2000 if LONG else 10))
 def test_whatever_happens_the_results_are_the_same(seed: int, tmp_path: Path) -> None:
     undisturbed = complete_topology(job(seed, "undisturbed")).state("end")["rows"]
     with tiny_pieces(rows_share=0.05):

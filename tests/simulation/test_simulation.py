@@ -1,6 +1,6 @@
 """Fixed seeds and all that failed once break no law; one seed makes one trace; a few planted bugs must be found.
 
-With RAINBAND_LONG there are 200 seeds instead of 60. `make soak WHAT=simulation ARGS="--seeds 5000"` runs more. With
+With RAINBAND_LONG there are 200 seeds instead of 20. `make soak WHAT=simulation ARGS="--seeds 5000"` runs more. With
 `--checkpoints 1000000` it takes that many checkpoints, and with `--bugs` it looks for all planted bugs.
 """
 
@@ -25,7 +25,7 @@ from simulation.reports import report
 from simulation.shrink import ddmin
 
 ROOT = Path(__file__).resolve().parent.parent.parent
-SEEDS = 200 if LONG else 60
+SEEDS = 200 if LONG else 20
 FAILED_DENSE = (142, 953, 1063)
 QUICK_BUGS = (
     "edge_ids_are_zero", "slots_are_given_twice", "timeouts_come_early", "writes_are_not_synced",

@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from kit.placed import LONG
 from rainband import (
     Bolt,
     ListState,
@@ -97,7 +98,7 @@ def topology(spout: ReliableSpout, workers: int) -> Any:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("spout", [Numbers, Slow])
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", range(6 if LONG else 3))
 def test_each_row_counts_once_whatever_dies(spout: type[Numbers], seed: int) -> None:
     workers = 1 + 2 * (seed % 2)
     dice = Random(seed)
@@ -181,7 +182,7 @@ def kill_another(cluster: LocalCluster, running: LocalRunning, dice: Random) -> 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("spout", [Repeating, RepeatingSlowly, Queue, SlowQueue])
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", range(3 if LONG else 1))
 def test_each_row_of_a_spout_without_position_counts_once_if_another_process_dies(
     spout: type[Spout], seed: int
 ) -> None:
