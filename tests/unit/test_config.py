@@ -80,6 +80,7 @@ def test_not_a_mapping() -> None:
         Config([("topology.workers", 2)])  # type: ignore[arg-type]
 
 
+@pytest.mark.slow
 def test_too_deep_and_too_wide_app_settings_are_refused() -> None:
     deep: dict[str, object] = {}
     for _ in range(40):

@@ -34,6 +34,7 @@ def test_the_margin_is_a_fifth_and_at_least_a_second(session_s: float, lasts: fl
     assert lease_length_s(session_s) == lasts
 
 
+@pytest.mark.slow
 @given(
     session_s=st.floats(2.0, 60.0),
     sent=st.lists(st.floats(0.0, 50.0), min_size=1, max_size=8),

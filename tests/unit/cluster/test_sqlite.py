@@ -96,6 +96,7 @@ def test_a_read_only_directory_is_named_with_the_mode_it_needs(tmp_path: Path) -
         SqliteStore(tmp_path)
 
 
+@pytest.mark.slow
 def test_several_may_open_a_new_file_at_once(tmp_path: Path) -> None:
     """Two that turn it to WAL together: SQLite does not let the second one wait, it is told that all is locked."""
     refused: list[Exception] = []

@@ -137,6 +137,7 @@ change = st.one_of(st.builds(Put, keys, st.binary(max_size=8)), st.builds(Delete
 batches = st.lists(st.lists(change, max_size=4, unique_by=lambda change: change.key), max_size=6)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("backend", BACKENDS)
 @settings(max_examples=25, deadline=None)
 @given(batches=batches)

@@ -500,6 +500,7 @@ def test_no_partition_is_silent_while_the_spout_cannot_read(reason: str) -> None
         assert {("a", 0, 1), ("b", 0, 1), ("a", 60, 1), ("b", 60, 1)} <= {*running.emitted("minutes")}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("then", ["finishes", "waits"])
 def test_a_call_that_goes_on_after_its_last_row_neither_ends_time_nor_stops_it(then: str) -> None:
     class Messages(ReliableSpout):

@@ -103,6 +103,7 @@ def test_a_cluster_in_this_process(text: Path) -> None:
         running.kill(wait_s=0)
 
 
+@pytest.mark.slow
 def test_a_deterministic_cluster() -> None:
     with LocalCluster(virtual_clock=True, seed=7, record=True) as cluster:
         running = cluster.submit(word_count([]), sources={"lines": [["a b"]]})
@@ -113,6 +114,7 @@ def test_a_deterministic_cluster() -> None:
         assert running.statistics().restarts == 1
 
 
+@pytest.mark.slow
 def test_the_same_seed_is_the_same_run() -> None:
     def run(seed: int) -> list[tuple[Any, ...]]:
         rows = [[f"w{n}"] for n in range(50)]

@@ -453,6 +453,7 @@ def test_silence_does_not_stop_the_clock() -> None:
         assert running.emitted("per-minute") == [("home", 0, 2), ("home", 60, 1)]
 
 
+@pytest.mark.slow
 def test_open_windows_can_be_shown_early() -> None:
     class Early(PerMinute):
         outputs = {"default": ("page", "minute", "views"), "early": ("page", "views")}

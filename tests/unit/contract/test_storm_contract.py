@@ -351,6 +351,7 @@ def test_a_stuck_sink_delays_only_its_own_rows(cluster, journal):
     assert journal.rows("ack") == ROWS
 
 
+@pytest.mark.slow
 def test_a_spout_at_its_limit_does_not_wait_for_the_checkpoint_interval(submit, cluster, journal):
     submit("sink", "processed", config={PENDING: 1})
     cluster.advance(6)

@@ -44,6 +44,7 @@ def test_counts_equal_the_truth(tmp_path: Path, files: list[str]) -> None:
     assert sum(count for _, count in read_counts(tmp_path)) == verdict["words"]
 
 
+@pytest.mark.slow
 def test_the_truth_tells_what_is_missing_and_what_is_too_much(tmp_path: Path, files: list[str]) -> None:
     complete_topology(word_count(str(tmp_path), files[1:]))
     verdict = judged(tmp_path, files)

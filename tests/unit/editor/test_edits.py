@@ -142,6 +142,7 @@ def test_a_form_rewrites_only_its_own_statement_and_keeps_its_comments(seed):
     assert filled == {*KINDS, "source", "sink"}
 
 
+@pytest.mark.slow
 def test_each_new_step_comes_back_as_its_own_form():
     steps = list(Flow(every_kind()).steps.values())[1:]
     assert [step.form[0] for step in steps] == [*KINDS, *[side for _, side in connector_forms()]]

@@ -82,6 +82,7 @@ def test_the_form_of_a_step_does_what_it_says(kind, values, rows, folder):
     assert [[cell for cell in row if not str(cell).startswith("202")] for row in step.rows] == rows
 
 
+@pytest.mark.slow
 def test_bad_and_late_rows_belong_to_the_step_that_sets_them_aside():
     text = f"""{TIMED}CREATE VIEW cast_ AS SELECT *, k::INT AS i FROM t;
     CREATE VIEW w AS SELECT window_start, sum(i) AS total FROM TUMBLE(cast_, ts, INTERVAL 1 MINUTE) GROUP BY ALL;"""
@@ -137,6 +138,7 @@ def test_a_source_with_a_key_shows_its_current_rows():
     assert [row[:2] for row in preview(table, samples={"t": ROWS})["t"].rows] == [["a", 4]]
 
 
+@pytest.mark.slow
 def test_a_sink_warns_of_a_key_that_loses_rows_and_of_a_path_that_a_deploy_replaces(folder):
     sink = "CREATE TABLE o (PRIMARY KEY ({})) WITH (connector = 'sqlite', url = 'sqlite:///o.db'); INSERT INTO o FROM t"
     notes = [preview(TIMED + sink.format(key), samples={"t": ROWS})["o"].note for key in ("k", "n")]
@@ -185,6 +187,7 @@ def test_the_sample_is_the_first_thousand_rows_and_is_kept_only_on_request(folde
     assert preview(text.format("count"), previewer)["result"].rows == [[1]]
 
 
+@pytest.mark.slow
 def test_an_odd_cell_is_a_bad_row_as_in_a_run(folder):
     (folder / "n.csv").write_text("k,n\na,1\nb,2\nc,oops\n")
     steps = preview("CREATE TABLE t WITH (connector = 'file', path = 'n.csv'); SELECT sum(n) FROM t")
@@ -222,6 +225,7 @@ def test_a_flow_of_whole_transactions_is_checked_as_in_a_deploy():
     assert "cannot be guaranteed: best is a log" in steps["best"].error.message
 
 
+@pytest.mark.slow
 def test_a_table_of_sqlite_gives_its_key_and_its_declared_types_also_without_rows(folder):
     with closing(sqlite3.connect("shop.db")) as database, database:
         columns = 'n INTEGER, "Shop No" TEXT, price NUMERIC(12,2), sold DATETIME, odd, PRIMARY KEY ("Shop No", n)'

@@ -81,6 +81,7 @@ def test_shuffle_passes_over_blocked_targets_unless_all_are(n: int, seed: int, d
         assert chosen not in blocked or len(blocked) == n
 
 
+@pytest.mark.slow
 @given(st.integers(2, 20), seeds, st.data())
 def test_shuffle_spreads_the_rest_within_one_while_some_are_blocked(n: int, seed: int, data: st.DataObject) -> None:
     chooser = Shuffle(n, seed)
@@ -129,6 +130,7 @@ def test_permutations_are_drawn_evenly() -> None:
 # local or shuffle
 
 
+@pytest.mark.slow
 @given(counts, seeds, st.data())
 def test_local_or_shuffle_stays_in_the_worker_when_it_can(n: int, seed: int, data: st.DataObject) -> None:
     local = sorted(data.draw(st.sets(st.integers(0, n - 1))))
@@ -164,6 +166,7 @@ def test_fields_sees_numbers_as_python_does(number: int, n: int, random: Any) ->
     assert len({shared.choose((key,)) for key in same} | {fields(n).choose((key,)) for key in same}) == 1
 
 
+@pytest.mark.slow
 @given(st.text(max_size=4), st.integers(), counts)
 def test_fields_of_several_positions_is_fields_of_the_tuple(word: str, number: int, n: int) -> None:
     assert fields(n, 0, 2).choose((word, None, number)) == fields(n).choose(((word, number),))

@@ -160,6 +160,7 @@ def disguised(key: Any) -> list[Any]:
     return [key]
 
 
+@pytest.mark.slow
 @given(keys)
 def test_keys_equal_by_python_have_one_hash(key: object) -> None:
     for same in disguised(key):
@@ -167,11 +168,13 @@ def test_keys_equal_by_python_have_one_hash(key: object) -> None:
         assert stable_hash(same) == stable_hash(key)
 
 
+@pytest.mark.slow
 @given(keys)
 def test_the_hash_has_63_bits(key: object) -> None:
     assert 0 <= stable_hash(key) <= 2**63 - 1
 
 
+@pytest.mark.slow
 @given(st.lists(st.one_of(st.text(max_size=3), st.binary(max_size=3), st.integers(-9, 9), st.none()), unique=True))
 def test_small_different_keys_hash_differently(different: list[object]) -> None:
     assert len({stable_hash(key) for key in different}) == len(different)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import msgspec
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -27,6 +28,7 @@ def test_what_fits_goes_as_it_is() -> None:
         assert turns.take({1: b"12345", 2: b"12345"}) == {1: b"12345", 2: b"12345"}
 
 
+@pytest.mark.slow
 @given(st.dictionaries(st.integers(0, 30), st.binary(max_size=14), max_size=12), st.integers(0, 30))
 def test_each_position_that_can_has_its_turn(positions: dict[int, bytes], gone: int) -> None:
     turns: PositionTurns[int] = PositionTurns(12)

@@ -62,6 +62,7 @@ def test_a_letter_has_its_fields_component_error_and_origin(cluster):
     ]
 
 
+@pytest.mark.slow
 def test_the_lateness_that_a_late_row_names_keeps_it(cluster):
     def late_rows(lateness_s):
         Feed.reset(1)
@@ -111,6 +112,7 @@ def test_letters_reach_the_task_of_their_key_once_after_a_rename_and_a_rescale(c
     assert [running.state("count", n)["rows"] for n in range(6)] == [2, 2, 2, 2, 2, 1]
 
 
+@pytest.mark.slow
 def test_letters_of_a_removed_component_wait_for_its_return(cluster):
     run(cluster, job(Plain([1]), numbered(3)))
     done = run(cluster, job(Plain(), numbered(3), name="other"), replace=True).replay_dead_letters()
@@ -161,6 +163,7 @@ def test_the_oldest_letters_are_evicted_and_counted(cluster):
     assert "too large to store" in running.replay_dead_letters().reasons[0]
 
 
+@pytest.mark.slow
 def test_pages_of_several_workers_are_merged(cluster, monkeypatch):
     monkeypatch.setattr(letters, "PAGE", 3)
     running = run(cluster, job(careless.Sorting(range(20)), numbered(20), tasks=2, config={"topology.workers": 2}))
@@ -178,6 +181,7 @@ def test_the_newest_letters_are_found_if_the_workers_only_page_forward(cluster, 
     assert [letter.values["id"] for letter in running.dead_letters(limit=2, newest=True).letters] == [18, 19]
 
 
+@pytest.mark.slow
 def test_listing_all_letters_decodes_each_a_fixed_number_of_times(cluster, monkeypatch):
     monkeypatch.setattr(letters, "PAGE", 2)
     running = run(cluster, job(careless.Sorting(range(40)), numbered(40)))
@@ -239,6 +243,7 @@ def test_a_late_letter_of_an_in_order_bolt_stays_until_it_is_replayed_out_of_ord
     assert (Feed.results(), running.dead_letters().kept, running.statistics().late) == (list(range(8)), 0, 0)
 
 
+@pytest.mark.slow
 def test_rows_are_replayed_out_of_order_after_the_end_of_the_input(cluster):
     run(cluster, job(InOrder([3]), numbered(10)))
     running = run(cluster, job(InOrder(), numbered(10)), replace=True)
@@ -346,6 +351,7 @@ def test_a_broken_callback_is_out_although_others_succeed_and_nothing_is_lost(cl
     assert kind is Joining or not done.left
 
 
+@pytest.mark.slow
 def test_one_good_row_ends_the_outage_of_a_sink(cluster):
     Feed.reset(15)
     running = cluster.submit(job(Plain(), numbered(16), Store(range(15))).create_topology())

@@ -121,6 +121,7 @@ def test_only_an_error_that_began_with_the_deploy_leads_to_a_rollback(cluster, h
     assert [other.rows < first.rows for other in others] == [True] * len(others)
 
 
+@pytest.mark.slow
 def test_a_single_bad_row_after_a_deploy_does_not_prove_it_wrong(cluster):
     deploy(cluster, job())
     running = deploy(cluster, job(bug=[81]))
@@ -128,6 +129,7 @@ def test_a_single_bad_row_after_a_deploy_does_not_prove_it_wrong(cluster):
     assert "may also be bad input. If the deploy is the cause" in finding.cure
 
 
+@pytest.mark.slow
 def test_a_rollback_is_not_blamed_and_the_same_bug_is_new_again_after_it(cluster):
     deploy(cluster, job())
     running = deploy(cluster, job(ALWAYS), seconds=0.5)

@@ -176,6 +176,7 @@ def test_the_totals_of_a_new_nimbus_are_partial_until_the_hosts_report(cluster):
     assert (running.statistics().partial, running.statistics().acked) == (False, ROWS)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("topology", "component", "why"),
     [
@@ -227,6 +228,7 @@ class Pulse(Bolt):
         self.emit([0, 0, 0])
 
 
+@pytest.mark.slow
 def test_a_replace_does_not_wait_for_results_that_came_after_its_savepoint(cluster):
     builder = TopologyBuilder("pulse")
     builder.set_spout("numbers", Endless())

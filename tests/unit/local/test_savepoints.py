@@ -261,6 +261,7 @@ def sharing(spouts: int, same: int, seen: int, workers: int = 2, numbers: Any = 
     return builder.create_topology()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("numbers", [(1, 1, 1), (3, 2, 5), (2, 3, 2)])
 def test_state_moves_with_its_keys_to_other_numbers_of_tasks(tmp_path: Path, numbers: tuple[int, int, int]) -> None:
     with LocalCluster(virtual_clock=True, seed=1) as cluster:
@@ -292,6 +293,7 @@ def test_new_code_takes_the_state_of_what_it_replaces() -> None:
         assert 0 < running.statistics().emitted < ROWS
 
 
+@pytest.mark.slow
 def test_a_replacement_that_is_refused_leaves_what_runs() -> None:
     with LocalCluster(virtual_clock=True, seed=1) as cluster:
         running = cluster.submit(topology())
@@ -309,6 +311,7 @@ class Renamed(StatefulBolt):
         self.total += 1
 
 
+@pytest.mark.slow
 def test_state_that_nobody_claims_refuses_the_start(tmp_path: Path) -> None:
     def renamed() -> Any:
         builder = TopologyBuilder("numbers")
@@ -598,6 +601,7 @@ def test_a_rebalance_moves_state_with_its_tasks() -> None:
         finish(cluster, running)
 
 
+@pytest.mark.slow
 def test_checkpoints_are_told_with_those_that_were_dropped() -> None:
     with LocalCluster(virtual_clock=True, seed=1) as cluster:
         running = cluster.submit(topology())

@@ -70,6 +70,7 @@ def test_each_fault_has_its_words(frame: bytes, words: str) -> None:
         frames.parse(frame)
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.integers(1, frames.MESSAGE_KINDS), st.booleans(), st.binary(min_size=1, max_size=50))))
 def test_records_come_out_as_they_went_in(messages: list[tuple[int, bool, bytes]]) -> None:
     body: list[object] = []

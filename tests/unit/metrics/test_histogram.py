@@ -25,6 +25,7 @@ def test_a_quantile_is_at_most_two_percent_from_the_true_one(values: list[float]
     assert quantile(histogram_of(values), share) == pytest.approx(truth, rel=0.02)
 
 
+@pytest.mark.slow
 @given(VALUES, VALUES)
 def test_histograms_add_up_and_are_told_apart_again(first: list[float], second: list[float]) -> None:
     both = histogram_of([*first, *second])

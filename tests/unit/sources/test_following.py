@@ -197,6 +197,7 @@ def test_a_position_that_knows_a_file_by_its_first_4096_bytes_still_finds_it(hol
     assert position.fits(Content(io.BytesIO(data), "a.log", True).read(HEAD))
 
 
+@pytest.mark.slow
 def test_a_whole_file_is_emitted_again_if_it_grows_unless_settle_s_has_waited_for_that(cluster, tmp_path):
     for settle_s, sizes in [(None, [9000, 18_000]), (6, [18_000])]:
         path = tmp_path / f"{settle_s}.bin"

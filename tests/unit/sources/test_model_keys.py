@@ -234,6 +234,7 @@ PARCELS = [
 ]
 
 
+@pytest.mark.slow
 def test_an_optional_field_takes_no_unrelated_key_whatever_came_before():
     for sequence in permutations(PARCELS, 3):
         decoder = Decoder(Fields(of=Parcel), Json())

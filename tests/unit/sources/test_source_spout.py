@@ -136,6 +136,7 @@ class PerHundred(WindowedBolt):
         self.emit([self.n])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("parts", [[range(1500, 3000), range(1500)], [range(0, 3000, 2), range(1, 3000, 2)]])
 def test_no_row_is_late_whether_files_follow_each_other_or_overlap(tmp_path, parts):
     for number, times in enumerate(parts):
@@ -187,6 +188,7 @@ def test_iterables_conform(items, repeatable):
     check_source(IterableSpout(items, outputs=["n"], repeatable=repeatable), [[n] for n in range(30)])
 
 
+@pytest.mark.slow
 def test_an_iterator_goes_on_when_another_worker_dies(cluster):
     config = {"topology.workers": 2, "topology.checkpoint.interval.secs": 5, "topology.executor.receive.buffer.size": 1}
     running = cluster.submit(keeping(IterableSpout(numbers, outputs=["n"]), config=config))
@@ -201,6 +203,7 @@ def test_a_generator_is_refused_with_the_fix():
         IterableSpout(numbers())
 
 
+@pytest.mark.slow
 def test_files_conform(tmp_path):
     objects = [{"n": str(n)} for n in range(40)]
     (tmp_path / "1.csv.gz").write_bytes(gzip.compress("\n".join(["n", "x,y", *map(str, range(40))]).encode("utf-16")))

@@ -30,6 +30,7 @@ def shop(query, **options):
     return builder, builder.sql(query, name="found", **tables, **options)
 
 
+@pytest.mark.slow
 def test_a_join_dates_its_rows_for_the_window_below_and_names_the_late_ones():
     builder, found = shop(BOUGHT, lateness_s=10)
     found.key_by(lambda row: row["page"]).window(Tumbling(60), lateness_s=0).count(name="counts")

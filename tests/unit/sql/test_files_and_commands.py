@@ -45,6 +45,7 @@ def test_explain_shows_the_state(capsys):
     assert "  key: zone" in json.loads(capsys.readouterr().out)["components"]["result-group"]
 
 
+@pytest.mark.slow
 def test_a_script_saved_on_windows_with_a_function_and_a_sink():
     Path("loud.py").write_text("def shout(text: str) -> str:\n    return text.upper()\n")
     script = """CREATE FUNCTION shout AS 'loud.shout' LANGUAGE PYTHON;
@@ -63,6 +64,7 @@ def test_a_file_from_a_spreadsheet_gives_the_same_rows():
     assert run(HOURLY).rows == clean
 
 
+@pytest.mark.slow
 def test_columns_without_a_name_of_their_own_keep_their_values():
     Path("a.csv").write_text(",n,n\n0,1,2\n")
     assert run("FROM 'a.csv'").rows == [(0, 1, 2)]

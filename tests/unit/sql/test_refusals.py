@@ -87,6 +87,7 @@ def test_refused_with_place_and_fix(query):
     assert refused.value.fix
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "script",
     [

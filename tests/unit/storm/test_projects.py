@@ -59,6 +59,7 @@ def test_a_spout_that_never_returns_delivers_and_each_bolt_has_its_own_lists(job
     assert os.getcwd() == before
 
 
+@pytest.mark.slow
 def test_running_for_a_time_succeeds(job):
     assert run(["local", str(job), "--environment", "beta", "--for", "0.1s", "-c", "my.key=1"]) == 0
 

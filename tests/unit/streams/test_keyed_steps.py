@@ -245,6 +245,7 @@ def test_what_cannot_be_right_is_refused(payments, step, advice):
 # debounce
 
 
+@pytest.mark.slow
 def test_debounce_emits_the_last_element_after_a_quiet_period_and_at_the_end():
     async def type_slowly(edit):
         await asyncio.sleep(edit["pause_s"])

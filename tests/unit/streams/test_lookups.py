@@ -270,6 +270,7 @@ def test_in_event_time_a_deletion_follows_the_rows_that_came_before_it():
     assert run_stream(joined.map(lambda pair: pair.right and pair.right["op"])) == ["insert", None]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("key", [None, ("a", None)])
 def test_none_matches_none_unless_it_is_told_not_to(key):
     def rights(method, **options):

@@ -57,6 +57,7 @@ def summed(given, *, ends=True, parallelism=2, size_s=2, aggregate="sum", before
     return builder.create_topology()
 
 
+@pytest.mark.slow
 def test_elements_are_combined_but_a_late_one_is_kept_as_itself(monkeypatch):
     partials, combiner = [], BuiltIn.combiner
     monkeypatch.setattr(
@@ -76,6 +77,7 @@ def test_a_bad_element_is_one_dead_letter():
     assert done.statistics.dead_letters == 2
 
 
+@pytest.mark.slow
 def test_panes_move_with_their_keys_but_do_not_change_their_meaning():
     given = rows(40, 0.01, 0)
     with LocalCluster(virtual_clock=True, record=True) as cluster:
@@ -90,6 +92,7 @@ def test_panes_move_with_their_keys_but_do_not_change_their_meaning():
     assert (len(totals), sum(totals)) == (3, (1 << 40) - 1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [{}, {"name": "key_by", "blocking": True}], ids=["renamed", "not combining"])
 def test_a_deploy_may_change_the_steps_that_combine(options):
     given = rows(40, 0.01, 0)

@@ -68,6 +68,7 @@ def test_a_dead_letter_has_its_element(without_trial):
     assert logged() == [("tea", 1), ("jam", timedelta(1))]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("before", [[], [("jam", 1)] * 200, [("jam", timedelta(1)), *[("fig", 1)] * 1010]], ids=len)
 def test_a_number_in_a_sum_of_durations_keeps_its_element(before):
     with LocalCluster(virtual_clock=True, check_values="sample") as cluster:
@@ -79,6 +80,7 @@ def test_a_number_in_a_sum_of_durations_keeps_its_element(before):
     assert letter.values["value"] == {"item": "tea", "cents": 0}
 
 
+@pytest.mark.slow
 def test_a_number_that_was_sent_alone_can_be_replayed_to_code_that_converts_it(without_trial):
     def in_days(keyed):
         return keyed.sum(lambda row: timedelta(row["cents"]), name="total")
@@ -95,6 +97,7 @@ def test_a_number_that_was_sent_alone_can_be_replayed_to_code_that_converts_it(w
     assert logged() == [("tea", timedelta(1)), ("tea", timedelta(3))]
 
 
+@pytest.mark.slow
 def test_rows_that_fail_for_the_fields_of_a_sink_can_be_replayed_after_a_fix(without_trial):
     def with_three_fields(*functions):
         builder = StreamBuilder("totals", parallelism=1)
@@ -161,6 +164,7 @@ def test_a_release_that_would_skip_updates_refuses_the_plan(monkeypatch):
         plans.Plan.decode(encoded)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("workers", [1, 2])
 @pytest.mark.parametrize(
     "successor",

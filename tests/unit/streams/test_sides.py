@@ -107,6 +107,7 @@ def test_rows_wait_for_the_first_version_which_survives_a_kill_a_bad_version_and
         assert running.statistics().late == 0
 
 
+@pytest.mark.slow
 def test_rows_wait_while_the_stored_version_cannot_be_loaded():
     MODELS.append("one")
     with LocalCluster(virtual_clock=True, raise_errors=False) as cluster:
@@ -199,6 +200,7 @@ def test_a_class_has_the_value_beside_its_own_state():
     assert sorted(complete_topology(builder.create_topology()).emitted("over")) == [("k0",), ("k1",)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("follow", [False, True])
 @pytest.mark.parametrize(("ages_s", "is_told"), [((300, 200, 0), False), ((0, 200, 300), True)])
 def test_rows_wait_for_all_files_that_exist_at_the_start(tmp_path, follow, ages_s, is_told):

@@ -103,6 +103,7 @@ def sizes(topology):
     return {name: (step.executors, step.tasks) for name, step in topology.plan.components.items()}
 
 
+@pytest.mark.slow
 def test_the_step_has_the_tasks_of_its_largest_source():
     assert sizes(job(3, other_tasks=4)) == {
         "p": (3, 3),
@@ -279,6 +280,7 @@ def cure_for(plan, name):
     return diagnose(statistics, terms=terms_of(plan)).cure
 
 
+@pytest.mark.slow
 def test_health_names_the_option_and_the_tasks_of_the_source():
     assert cure_for(job(3, parallelism=None).plan, "parse") == (
         "`parse` has one task to keep the order. For one task per task of the source `p`, which has 3, pass "

@@ -208,6 +208,7 @@ def collected(running):
 BY_REGION = {(0,): [0, 2, 4, 6, 8], (1,): [1, 3, 5, 7, 9]}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("old", [plain_map("region"), lambda events: keyed_map("key")(events).key_by("region")])
 def test_a_keyed_map_does_not_take_over_waiting_rows_that_have_another_key(cluster, old):
     with pytest.raises(Refused, match="the rows that are waiting in 'priced' lack its new key"):

@@ -109,6 +109,7 @@ def test_top_gives_lists_that_know_their_window(clicks):
     assert found.to_pandas()["end"].tolist() == [60, 120]
 
 
+@pytest.mark.slow
 def test_joins_and_lookups_of_tuples_across_workers(builder, clicks):
     builder.set_spout("plans", IterableSpout([("ann", 50)], outputs=["user", "at"], event_time="at"))
     users, plans = clicks.key_by("user"), builder.stream("plans").key_by("user")
@@ -129,6 +130,7 @@ class Doubled(Bolt):
         self.emit([2 * tup["value"]])
 
 
+@pytest.mark.slow
 def test_functions_and_classes_mix(builder, clicks, tmp_path):
     views = clicks.key_by("page").window(Tumbling(60), lateness_s=0).count(name="views")
     views.to("store", SqlSink("views", url=f"sqlite:///{tmp_path}/shop.db"))

@@ -38,6 +38,7 @@ def enriched(problem, count=1000, **options):
         return [len(keys) for _, keys in CALLS], got, running.dead_letters().kept
 
 
+@pytest.mark.slow
 def test_size_and_rate_bound_the_calls():
     sizes, got, _ = enriched(lambda keys: None, size=30, rate=300, cost=len)
     assert max(sizes) == 30
@@ -46,6 +47,7 @@ def test_size_and_rate_bound_the_calls():
     assert CALLS[-1][0] - CALLS[0][0] == pytest.approx((1000 - sizes[-1]) / 300, abs=0.02)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("error", [refusal(413), ValueError("no"), TimeoutError(), refusal(retry_after="1")])
 def test_a_call_that_is_too_large_is_halved_and_the_size_is_remembered(error):
     sizes, got, letters = enriched(lambda keys: error if len(keys) > 50 else None, count=2000)
@@ -119,6 +121,7 @@ def test_a_replay_asks_for_nothing_again(tmp_path, step):
     assert sorted(written()) == [(2 * row,) for row in range(100)]
 
 
+@pytest.mark.slow
 def test_answers_belong_to_one_prompt_and_stay_within_their_size(tmp_path):
     def run(prompt, rows):
         CALLS.clear()

@@ -89,6 +89,7 @@ def test_keys_take_the_type_of_their_column(url):
     assert [row.right for row in enriched([("ben", date(2024, 3, 2)), ("ben", None)], table)] == [{"id": 3}, None]
 
 
+@pytest.mark.slow
 def test_each_key_type_of_sqlite(url):
     noon, one = datetime(2024, 3, 1, 12, tzinfo=UTC), UUID(int=171)
     noons = [noon, noon.replace(tzinfo=None), "2024-03-01T13:00+01:00", np.datetime64("2024-03-01T12", "ns")]

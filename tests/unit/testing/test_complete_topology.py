@@ -240,6 +240,7 @@ def test_manual_acks_are_seen() -> None:
     assert result.emitted("pairs") == [(0,), (1,), (2,), (3,)]
 
 
+@pytest.mark.slow
 def test_a_spout_that_only_waits_is_left_alone() -> None:
     result = complete_topology(one(Silent(), Pass()))
     assert not result.drained
@@ -253,12 +254,14 @@ def test_an_async_spout_that_only_waits_is_left_alone_too(seconds: float) -> Non
     assert result.emitted("spout") == []
 
 
+@pytest.mark.slow
 def test_an_async_spout_may_take_its_time() -> None:
     result = complete_topology(one(Takes(20.0), Pass()))
     assert result.drained
     assert result.emitted("spout") == [(1,), (2,), (3,)]
 
 
+@pytest.mark.slow
 def test_a_spout_that_never_finishes_is_named() -> None:
     with pytest.raises(NotReached, match=r"after 2 virtual seconds: spout 'spout' task 2 has not called finish\(\)"):
         complete_topology(one(Babbles(), Pass()), timeout_s=2)

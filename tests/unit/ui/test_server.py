@@ -169,6 +169,7 @@ def test_another_site_changes_nothing(page: PageServer) -> None:
     assert ask(page, "/api/topologies")[1]["topologies"][0]["status"] == "ACTIVE"
 
 
+@pytest.mark.slow
 def test_errors_graph_settings_and_stacks_are_answered(page: PageServer) -> None:
     named = "/api/topologies/words"
     assert ask(page, f"{named}/errors?component=count") == (200, {"errors": []})

@@ -109,6 +109,7 @@ def test_a_lossy_network_loses_and_repeats_nothing(seed: int, loss: float, credi
     assert bench.total("numbers", "failed") == 0
 
 
+@pytest.mark.slow
 def test_untracked_tuples_survive_a_lossy_network_too() -> None:
     builder = TopologyBuilder("untracked")
     builder.set_spout("numbers", Numbers(200, tracked=False))

@@ -77,6 +77,7 @@ def test_the_first_checkpoint_is_chosen_if_no_extra_one_completes(cluster, tmp_p
     assert (pause.checkpoints, pause.in_flight) == (1, ROWS)
 
 
+@pytest.mark.slow
 def test_extra_checkpoints_back_off_while_queues_only_seem_empty(cluster, tmp_path, monkeypatch):
     monkeypatch.setattr(ExtraCheckpoints, "_are_queues_empty", lambda *_: True)
     pause = take_savepoint(cluster, submit_backlog(cluster), tmp_path)

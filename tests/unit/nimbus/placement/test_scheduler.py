@@ -75,6 +75,7 @@ def test_components_are_spread_first_and_then_all_executors(shape: list[int], co
         assert is_even(here, used)
 
 
+@pytest.mark.slow
 @given(shapes, workers, slots.filter(bool), st.booleans())
 def test_what_runs_well_stays(shape: list[int], count: int, usable: set[Slot], rebalance: bool) -> None:
     executors = executors_of(shape)
@@ -82,6 +83,7 @@ def test_what_runs_well_stays(shape: list[int], count: int, usable: set[Slot], r
     assert place(executors, count, first.slots, usable, rebalance=rebalance) == first
 
 
+@pytest.mark.slow
 @given(shapes, workers, slots.filter(bool), st.sampled_from(SUPERVISORS), slots)
 def test_a_lost_supervisor_moves_its_own_executors_and_no_others(
     shape: list[int], count: int, usable: set[Slot], lost: str, spare: set[Slot]
@@ -121,6 +123,7 @@ def test_more_slots_are_taken_with_the_fewest_moves(
         assert not came or len(shape) > 1
 
 
+@pytest.mark.slow
 @given(shapes, workers, workers, slots.filter(bool))
 def test_rebalance_to_any_number_of_workers_is_even(
     shape: list[int], first: int, second: int, usable: set[Slot]
@@ -164,6 +167,7 @@ def test_a_supervisor_that_came_back_gets_its_share_by_rebalance() -> None:
     assert sum(after.slots[executor] != alone.slots[executor] for executor in executors) == 4
 
 
+@pytest.mark.slow
 @given(st.integers(0, 14), st.dictionaries(st.sampled_from(EVERY_SLOT), st.integers(1, 9), max_size=4), slots)
 def test_each_free_slot_chosen_is_the_best_of_all_that_are_left(
     wanted: int, used: dict[Slot, int], usable: set[Slot]
@@ -251,6 +255,7 @@ def test_nothing_usable_means_nothing_placed() -> None:
     assert place(executors_of([3]), 2, {}, []) == Schedule({}, 2)
 
 
+@pytest.mark.slow
 @given(shapes, workers, st.randoms())
 def test_placement_along_the_flow_is_even(shape, wanted, dice):
     flow = [f"component-{index}" for index in dice.sample(range(len(shape)), len(shape))]

@@ -116,6 +116,7 @@ def day(store: HistoryStore, seconds: int) -> None:
         store.append("a", HistoryPoint(DAY + at, 10.0, acked=100, latency_buckets=buckets, components={"bolt": bolt}))
 
 
+@pytest.mark.slow
 def test_what_is_long_ago_is_joined_and_nothing_of_a_day_is_lost(tmp_path: Path) -> None:
     store = HistoryStore(tmp_path)
     hours = 5 * 3600

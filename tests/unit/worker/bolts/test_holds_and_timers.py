@@ -231,6 +231,7 @@ class Asker(StatefulBolt):
         CONFIRMED.append(name)
 
 
+@pytest.mark.slow
 def test_the_callback_comes_after_the_checkpoint_and_again_after_a_restart_from_it():
     builder = TopologyBuilder("asker", {"topology.checkpoint.interval.secs": 10})
     builder.set_spout("events", Events(1, finishes=False))
@@ -251,6 +252,7 @@ def test_the_callback_comes_after_the_checkpoint_and_again_after_a_restart_from_
         assert CONFIRMED == ["row 0"] * 2
 
 
+@pytest.mark.slow
 def test_a_real_timer_that_is_always_due_leaves_turns_for_the_callbacks():
     class Restless(StatefulBolt):
         def prepare(self, context):

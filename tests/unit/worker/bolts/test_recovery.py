@@ -272,6 +272,7 @@ def test_the_hook_is_not_called_for_bad_rows_and_rate_limits(cluster, error):
     assert server.repairs == []
 
 
+@pytest.mark.slow
 def test_frequent_errors_call_the_hook_once_a_second_and_delay_no_row(cluster):
     running = cluster.submit(job(rows(200), Picky(ValueError("odd"))))
     assert running.wait_drained(60).dead_letters == 100
@@ -338,6 +339,7 @@ class AsyncAborting(Aborting):
         super().execute(tup)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "max_retries"), [(Aborting, 5), (Aborting, 0), (AsyncAborting, 1)])
 def test_a_row_is_not_given_up_because_the_hook_was_not_due(cluster, kind, max_retries):
     bolt = kind()

@@ -96,6 +96,7 @@ def test_rows_wait_for_the_side_input_through_kills_and_deploys(kind, blocking):
     run_with_trouble(lambda tasks: around(kind(60, blocking), Events(60, per_call=1), tasks), int(blocking), ROWS)
 
 
+@pytest.mark.slow
 def test_a_silent_side_input_holds_no_window_back_once_the_bolt_is_ready():
     RULES.clear()
     with LocalCluster(virtual_clock=True) as cluster:
@@ -167,6 +168,7 @@ def test_timers_follow_the_clock_of_a_side_input():
     run_with_trouble(lambda tasks: around(UntilRules(), Events(120, per_call=1), tasks), 2, ROWS)
 
 
+@pytest.mark.slow
 def test_silence_moves_the_clock_of_a_side_input_as_far_as_timers_need_it():
     class Lenient(UntilRules):
         def on_input_timer(self, at, name):

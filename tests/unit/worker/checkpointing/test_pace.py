@@ -79,6 +79,7 @@ def test_a_virtual_clock_keeps_the_interval():
     assert checkpoints_per_s([Cheap()]) == 1
 
 
+@pytest.mark.slow
 def test_results_for_cheap_sinks_get_ten_checkpoints_a_second(like_real_time):
     assert checkpoints_per_s([Cheap(), Cheap()]) == 10
 

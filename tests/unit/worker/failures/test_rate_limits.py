@@ -154,6 +154,7 @@ def test_a_row_that_alone_is_refused_is_given_up(cluster, kind, has_state):
     assert running.dead_letters().kept == 1
 
 
+@pytest.mark.slow
 def test_health_names_the_limit_and_fails_after_long(cluster, monkeypatch):
     monkeypatch.setattr("rainband.worker.rate_limits.throttle.FAILING_S", 8.0)
     WORLD.refuse = lambda rows: refusal(retry_after="2")

@@ -151,6 +151,7 @@ def test_rows_of_a_slow_source_arrive_one_by_one() -> None:
     bench.run(lambda: bench.total("fitful", "acked") == 10, 200)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("spout", [ReliableNumbers, AsyncNumbers, BlockingNumbers])
 def test_rows_wait_for_a_worker_that_is_away_and_are_no_dead_letters(spout: type[ReliableNumbers]) -> None:
     config: dict[str, object] = {
@@ -332,6 +333,7 @@ class AsyncGrumpy(Grumpy):
         Grumpy.next_tuple(self)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("spout", [Grumpy, AsyncGrumpy])
 def test_a_spout_that_raises_now_and_then_pauses_for_a_second_each_time(spout: type[Spout]) -> None:
     builder = TopologyBuilder("grumpy")

@@ -84,6 +84,7 @@ def local_tasks(cluster: LocalCluster, running: LocalRunning, component: str) ->
     )
 
 
+@pytest.mark.slow
 def test_it_shows_what_a_bolt_is_given() -> None:
     with LocalCluster(virtual_clock=True) as cluster:
         tap = submit(cluster, workers=2).tap("count", where='word == "rain" and twice > 100', count=20)
@@ -96,6 +97,7 @@ def test_it_shows_what_a_bolt_is_given() -> None:
     assert (tap.left_out, tap.unread) == (0, 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("double", [Double(), AsyncDouble()])
 def test_it_shows_what_a_component_emits(double: Bolt) -> None:
     with LocalCluster(virtual_clock=True) as cluster:

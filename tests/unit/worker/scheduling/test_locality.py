@@ -64,6 +64,7 @@ def test_only_the_surplus_of_a_worker_crosses(paces, workers, least):
     assert shares == pytest.approx([1] * workers, abs=0.03)
 
 
+@pytest.mark.slow
 def test_bursts_go_to_all_tasks():
     _, shares = shuffled([[1] * 499 + [600], [1]], 2)
     assert shares == pytest.approx([1, 1], abs=0.1)

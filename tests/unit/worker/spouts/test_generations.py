@@ -234,6 +234,7 @@ def test_it_keeps_its_thread_and_the_row_for_which_it_waited(
         kind.source.put(3)
 
 
+@pytest.mark.slow
 def test_workers_read_no_files_of_other_hosts_for_tuples_that_were_in_flight_there() -> None:
     with LocalCluster(virtual_clock=True, supervisors=2) as cluster:
         running = cluster.submit(topology(Numbers()))

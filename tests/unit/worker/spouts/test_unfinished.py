@@ -73,6 +73,7 @@ def test_ids_must_be_there_and_differ(message_id: str | None) -> None:
     assert list(kept.rows) == ["twice"]
 
 
+@pytest.mark.slow
 @given(st.lists(st.integers(0, 3), min_size=1, max_size=20), st.randoms(use_true_random=False))
 def test_seeking_the_lowest_position_never_loses_a_row(rows_per_call: list[int], random) -> None:  # type: ignore[no-untyped-def]
     kept = book()

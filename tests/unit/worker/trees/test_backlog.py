@@ -63,6 +63,7 @@ def test_a_bolt_that_gathers_gets_what_it_waits_for_at_once(pass_at: int, last_a
     assert bench.total("numbers", "failed") == 0
 
 
+@pytest.mark.slow
 def test_also_where_another_spout_keeps_the_workers_busy() -> None:
     builder = TopologyBuilder("busy", config={"topology.executor.receive.buffer.size": 64})
     builder.set_spout("numbers", Numbers(BATCH))

@@ -113,6 +113,7 @@ def test_a_group_is_visited_once_however_many_paths_lead_to_it():
     assert sorted(int(leaf.root) for leaf in level[0].leaves()) == [1, 2]
 
 
+@pytest.mark.slow
 def test_a_long_chain_of_groups_is_freed_without_damage_to_other_memory():
     code = """
 from rainband.acker.tree import Tree, TreeGroup
@@ -135,6 +136,7 @@ def test_the_roots_of_a_batch_are_not_sent_with_each_of_its_tuples(between):
     assert sum(sizes) < 100 * ROWS
 
 
+@pytest.mark.slow
 def test_a_tuple_that_names_no_roots_itself_still_fails_those_of_its_batch():
     bench = Bench.placed(chain(Batches(), Mixes(), Last(bad=63)), {"step-3": 1})
     bench.run_drained()

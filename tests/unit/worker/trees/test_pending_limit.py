@@ -257,6 +257,7 @@ def test_trees_that_take_long_side_by_side_are_not_held_back(seconds: float) -> 
     assert server.timed_out == 0
 
 
+@pytest.mark.slow
 def test_trees_of_differing_length_are_not_held_back() -> None:
     dice = random.Random(3)
     server = Server(PendingLimit(256, TIMEOUT_S, 0.0, HOPS), latency=lambda number: dice.uniform(5, 5.5))
