@@ -1,7 +1,6 @@
 """Expiry frees state, but never passes work that is still due."""
 
 import asyncio
-from unittest.mock import patch
 
 import pytest
 
@@ -213,14 +212,15 @@ def test_a_waiting_row_holds_expiry_at_its_event_time(cluster, kind, restarts):
     assert (job.emitted(), job.count_keys()) == ([("a", (1, 1, 1))], 1)
 
 
-def test_rounding_does_not_make_expiry_query_the_database_in_each_pass(cluster):
+def test_rounding_does_not_make_expiry_query_the_database_in_each_pass(cluster, monkeypatch):
     job = Job(cluster, Digest(), ON_DISK, event_time="at")
     job.put("a", "add", at=0.1)
     job.put("b", "add", at=0.1 + 2 * TTL_S)  # subtracting it again gives less than 0.1
     cluster.advance(3)
-    with patch.object(DatabaseTable, "due_after", return_value=[]) as query:
-        cluster.advance(2)
-    assert query.call_count == 0
+    queries = []
+    monkeypatch.setattr(DatabaseTable, "due_after", lambda *arguments, **_: queries.append(arguments) or [])
+    cluster.advance(2)
+    assert queries == []
 
 
 def test_a_flow_of_very_late_bad_rows_does_not_stop_expiry(cluster):
