@@ -175,6 +175,7 @@ def test_the_index_names_every_page() -> None:
     assert set(PAGES) - named == {index}
 
 
+@pytest.mark.slow
 def test_the_generated_reference_is_complete(tmp_path: Path) -> None:
     source = {**os.environ, "PYTHONPATH": str(ROOT)}
     subprocess.run([sys.executable, ROOT / "tools" / "reference.py", tmp_path], env=source, check=True)

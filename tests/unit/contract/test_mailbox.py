@@ -95,6 +95,7 @@ def test_threads_emit_ack_and_fail():
     assert (done.acked, done.failed, done.components["c1"].emitted) == (ROWS, 1, ROWS + 1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kills", [False, True])
 def test_beside_state_each_row_counts_once(kills):
     with LocalCluster(raise_errors=True) as cluster:

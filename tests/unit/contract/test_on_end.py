@@ -125,6 +125,7 @@ def test_beside_the_loop_too(total: type[Total], workers: int) -> None:
     assert result.emitted("total") == result.emitted("last") == [(1234,)]
 
 
+@pytest.mark.slow
 def test_on_threads_and_in_real_time() -> None:
     with LocalCluster(record=True) as cluster:
         running = cluster.submit(sums(Batches(), BlockingTotal()))

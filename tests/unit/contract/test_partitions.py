@@ -115,6 +115,7 @@ class Waiting(Partitions):
         Partitions.next_tuple(self)
 
 
+@pytest.mark.slow
 def test_a_spout_that_waits_for_its_source_has_a_position_in_the_checkpoint() -> None:
     builder = TopologyBuilder("waiting", config={"topology.checkpoint.interval.secs": 0.01})
     builder.set_spout("rows", Waiting())

@@ -267,6 +267,7 @@ def test_values_come_out_of_the_codec_as_they_went_in() -> None:
     assert value[3] is True
 
 
+@pytest.mark.slow
 def test_what_is_waited_for_and_does_not_come_is_said() -> None:
     with LocalCluster(virtual_clock=True) as cluster:
         running = cluster.submit(word_count([]))
@@ -274,6 +275,7 @@ def test_what_is_waited_for_and_does_not_come_is_said() -> None:
             running.wait_until(lambda s: s.acked >= 1, timeout_s=5)
 
 
+@pytest.mark.slow
 def test_real_time_waits_end() -> None:
     builder = TopologyBuilder("ready")
     builder.set_spout("numbers", AlwaysReady())

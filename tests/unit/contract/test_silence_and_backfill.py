@@ -70,6 +70,7 @@ class Pairs(JoinBolt):
         self.emit([left.time, right.time])
 
 
+@pytest.mark.slow
 def test_the_backlog_of_one_side_of_a_join_finds_its_matches():
     busy = Fed(("a", 1), ("b", 500))
     busy.idle_s = 1000

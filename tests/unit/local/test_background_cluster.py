@@ -120,6 +120,7 @@ def test_what_is_not_reached_in_time_is_said() -> None:
             cluster.advance(1)
 
 
+@pytest.mark.slow
 def test_many_threads_may_ask() -> None:
     with LocalCluster() as cluster:
         running = cluster.submit(chain(1, Pass(), total=2000))
@@ -148,6 +149,7 @@ class Slow(Bolt):
         self.emit([tup["n"]])
 
 
+@pytest.mark.slow
 def test_a_component_with_slow_calls_is_named_once(caplog: pytest.LogCaptureFixture) -> None:
     with caplog.at_level(logging.WARNING, "rainband"), LocalCluster() as cluster:
         builder = TopologyBuilder("chain")

@@ -104,6 +104,7 @@ def test_a_deploy_that_the_plans_refuse_pauses_nothing(cluster, running):
     assert running.summary().assignment.version == before
 
 
+@pytest.mark.slow
 def test_rows_flow_while_a_copy_stalls_and_a_deactivation_meanwhile_lasts(cluster, running, monkeypatch):
     with monkeypatch.context() as patches:
         patches.setattr(Engine, "_upload_state", lambda *_: None)

@@ -234,6 +234,7 @@ def test_a_deploy_does_not_hide_the_dead_letters_of_the_last_minute(cluster):
     assert found(after(55, cluster)) == ["healthy"]
 
 
+@pytest.mark.slow
 def test_a_gap_in_a_source_degrades_for_a_minute(cluster):
     class Missing(Rows):
         def open(self, context):

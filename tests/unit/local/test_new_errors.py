@@ -189,6 +189,7 @@ def test_messages_that_differ_only_in_their_data_have_one_pattern(first, second,
     assert (pattern_of(first) == pattern_of(second)) is are_alike
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_state", [True, False])
 def test_all_stored_dead_letters_are_counted_by_error_over_all_workers(cluster, has_state):
     running = deploy(cluster, job(ALWAYS, has_state, workers=2, last=60), seconds=9)
@@ -218,6 +219,7 @@ def test_letters_are_grouped_in_slices_while_the_store_changes(cluster, monkeypa
     assert not answers.unfinished
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("rows", "seconds"), [(0, 8), (9, 8), (10, 8), pytest.param(10, 80, marks=pytest.mark.slow, id="forgotten")]
 )

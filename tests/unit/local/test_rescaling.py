@@ -145,6 +145,7 @@ def test_it_needs_no_wait(cluster, has_state):
     assert running.rebalance(parallelism={"count": 4}).scaling == ""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_state", [False, True])
 def test_a_paused_topology_stays_paused_through_two_of_them(cluster, has_state):
     running = start(cluster, numbers(has_state))

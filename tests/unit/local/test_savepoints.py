@@ -367,6 +367,7 @@ SMALL = {"numbers": State[dict[int, bool]]({}), "latest": State[list[int]]([])}
 LARGE = {"numbers": MapState[int, bool](ttl_s=1e9), "latest": ListState[int](ttl_s=1e9)}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("before", "after"), [(SMALL, LARGE), (LARGE, SMALL)])
 def test_a_dict_or_list_that_grows_can_become_a_state_for_large_collections(before: Any, after: Any) -> None:
     with LocalCluster(virtual_clock=True, seed=1) as cluster:
@@ -413,6 +414,7 @@ def counting(bolt: StatefulBolt) -> Any:
     return builder.create_topology()
 
 
+@pytest.mark.slow
 def test_new_code_without_timers_forgets_the_old_ones() -> None:
     with LocalCluster(virtual_clock=True, seed=1) as cluster:
         cluster.submit(counting(Reminded()))

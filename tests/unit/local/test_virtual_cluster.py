@@ -186,6 +186,7 @@ def test_nothing_is_lost_with_a_worker(victim: str, workers: int) -> None:
         assert cluster.now < 5
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("victim", ["__acker", "numbers", "pass"])
 def test_nothing_is_lost_with_an_acker_of_its_own(victim: str) -> None:
     with LocalCluster(virtual_clock=True, record=True, seed=3) as cluster:
@@ -381,6 +382,7 @@ def test_what_makes_no_sense_is_refused() -> None:
         LocalCluster(processes=True, virtual_clock=True)
 
 
+@pytest.mark.slow
 def test_several_topologies_share_the_cluster() -> None:
     with LocalCluster(virtual_clock=True, record=True) as cluster:
         first = cluster.submit(reliable(2), name="first")

@@ -83,6 +83,7 @@ def started(cluster, **options):
     return running
 
 
+@pytest.mark.slow
 def test_after_100_bad_records_the_rest_waits_for_a_deploy_also_across_a_kill(cluster):
     running = started(cluster)
     append(cluster, records(5, 105, "amount"))
@@ -200,6 +201,7 @@ def test_the_setting_chooses_the_number(cluster):
     assert "3 records in a row" in str(running.statistics().health)
 
 
+@pytest.mark.slow
 def test_a_bounded_input_with_a_bad_tail_finishes():
     rows, letters = read(IterableSpout([[1, 2]] + [[n] for n in range(1500)], outputs=["a", "b"]))
     assert (rows, len(letters)) == ([(1, 2)], 1500)

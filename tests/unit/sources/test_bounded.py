@@ -82,6 +82,7 @@ class Acknowledging(Finite):
         pass
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "text", "counts"), [("a.py", WINDOWS, [2, 1]), ("b.sql", QUERY, [2, 1]), ("c.sql", TOTALS, [3])]
 )

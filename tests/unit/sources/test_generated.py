@@ -116,6 +116,7 @@ def test_mistakes_are_refused(options, message):
         GeneratedSpout(**options)
 
 
+@pytest.mark.slow
 def test_it_keeps_the_contract_of_sources():
     check_source(GeneratedSpout("clicks", rows=30), rows_of("clicks", rows=30))
 
@@ -142,6 +143,7 @@ def test_rows_come_at_their_rate_and_once_through_a_kill_and_deploys():
     assert min(steps) > 0
 
 
+@pytest.mark.slow
 def test_windows_of_a_stream_close_while_it_runs():
     builder = StreamBuilder("readings")
     readings = builder.source(GeneratedSpout("readings", rate=20, start="2025-06-02 09:00"))

@@ -55,6 +55,7 @@ def test_rows_count_once_through_a_kill_and_a_bad_one_is_a_letter():
         clicks.put(Click("home", 1))
 
 
+@pytest.mark.slow
 def test_put_waits_for_the_job_in_a_thread_and_in_a_coroutine():
     source = PushSource(size=2)
     topology = topology_of(source)

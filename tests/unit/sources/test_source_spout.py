@@ -183,6 +183,7 @@ async def async_numbers():
         yield {"n": n}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("items", "repeatable"), [(range(30), False), (numbers, True), (async_numbers, False)])
 def test_iterables_conform(items, repeatable):
     check_source(IterableSpout(items, outputs=["n"], repeatable=repeatable), [[n] for n in range(30)])

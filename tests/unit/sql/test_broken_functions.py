@@ -42,6 +42,7 @@ def test_rows_wait_for_the_corrected_function(tmp_path):
         assert [letter.values["id"] for letter in outcome(running).dead] == [0]
 
 
+@pytest.mark.slow
 def test_a_good_row_releases_the_bad_batch_before_it(tmp_path):
     result = run(script(tmp_path, batch_rows=10), functions=failing_below(19))
     assert result.rows == [(19,)]

@@ -38,6 +38,7 @@ def test_another_file_or_key_is_refused_with_advice_that_works(deploy):
     assert deploy(COUNT.format("shop", "'new/a.csv'"), drop_state=["a.csv", "result-group"]) == [("north", 1)]
 
 
+@pytest.mark.slow
 def test_a_table_with_a_name_may_read_another_file(deploy):
     table = "CREATE TABLE t (who TEXT, shop TEXT) WITH (connector = 'file', path = '{}');" + COUNT.format("who", "t")
     assert [deploy(table.format(path)) for path in ("a.csv", "b.csv")] == [[("ann", 1)], [("ben", 1)]]

@@ -28,6 +28,7 @@ def trips(tmp_path, monkeypatch):
     Path("trips.csv").write_text(TRIPS, encoding="utf-8")
 
 
+@pytest.mark.slow
 def test_a_table_is_printed_and_a_bad_row_is_named(capsys):
     Path("trips.csv").write_text(TRIPS + "Pier,free,2024-03-13 11:00:00\n", encoding="utf-8")
     assert command(["sql", HOURLY]) == 1
@@ -126,6 +127,7 @@ def test_an_unknown_time_in_json_names_a_fix_that_json_has(tmp_path, written):
     assert "EventTime" not in letter.error
 
 
+@pytest.mark.slow
 def test_a_json_column_has_strings_in_json_and_documents_in_csv(tmp_path):
     texts = ["[WARN] full", "[7]", "7"]
     query = "SELECT json_type(k) FROM a"

@@ -61,6 +61,7 @@ def test_values(values, expected):
     assert connection.sql(f"SELECT {values}").fetchall() == [expected]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "query",
     [

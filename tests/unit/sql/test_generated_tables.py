@@ -14,6 +14,7 @@ def rows_of(script):
     return done.emitted("result-rows")
 
 
+@pytest.mark.slow
 def test_columns_of_every_plain_type_get_values():
     kinds = (
         "TINYINT UBIGINT FLOAT DOUBLE DECIMAL(4,2) BOOLEAN TEXT BLOB UUID JSON DATE TIME TIMESTAMP TIMESTAMPTZ INTERVAL"

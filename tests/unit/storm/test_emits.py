@@ -26,6 +26,7 @@ class Read(Bolt):
         pass
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_read", [False, True])
 def test_values_are_counted_only_on_streams_with_subscribers(is_read):
     builder = TopologyBuilder("widths")

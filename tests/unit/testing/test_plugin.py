@@ -84,6 +84,7 @@ def test_a_seed_is_a_number(tmp_path: Path) -> None:
     assert "a whole number or 'random', not 'lucky'" in done.stderr
 
 
+@pytest.mark.slow
 def test_loading_the_plugin_imports_next_to_nothing() -> None:
     script = (
         "import pytest, sys; before = set(sys.modules); import rainband.testing.plugin; "

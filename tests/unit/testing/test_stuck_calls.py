@@ -144,6 +144,7 @@ def test_an_await_that_never_ends_is_named() -> None:
         complete_topology(topology(Waits()), timeout_s=5)
 
 
+@pytest.mark.slow
 def test_many_calls_that_return_may_take_longer_together() -> None:
     class Slow(Bolt):
         outputs = ("n",)

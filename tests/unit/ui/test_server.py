@@ -105,6 +105,7 @@ def test_the_cluster_is_shown(page: PageServer) -> None:
     assert found["supervisors"]
 
 
+@pytest.mark.slow
 def test_what_is_not_there_is_said_as_the_command_line_says_it(page: PageServer) -> None:
     status, found = ask(page, "/api/topologies/word")
     assert (status, found["code"], found["fix"]) == (404, "topology_not_found", "Did you mean 'words'?")

@@ -28,6 +28,7 @@ class Stuck(StatefulBolt):
             assert RELEASED.wait(PATIENCE_S)
 
 
+@pytest.mark.slow
 def test_a_call_that_blocks_stops_neither_other_bolts_nor_checkpoints_and_counts_once():
     builder = TopologyBuilder("stuck", {"topology.checkpoint.interval.secs": 0.05})
     builder.set_spout("events", Events(70))

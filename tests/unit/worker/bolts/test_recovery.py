@@ -426,6 +426,7 @@ class OlderAttribute(Plain):
         self.after_failure = server.repairs.append
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [Older, OlderAttribute, type("OlderWriter", (Writer,), {"after_failure": "skip"})])
 def test_other_uses_of_the_name_are_left_alone_and_health_names_the_hook(cluster, kind):
     source = PushSource(outputs=["n", "key"])

@@ -55,6 +55,7 @@ def fresh():
     WRITTEN.clear()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("how", "reason", "cure"),
     [
@@ -89,6 +90,7 @@ def test_it_stops_with_the_reason_and_loses_nothing_when_it_continues(how, reaso
         assert running.dead_letters().kept == 0
 
 
+@pytest.mark.slow
 def test_it_fails_again_while_the_cause_is_there_and_can_be_killed_at_once():
     BROKEN.add("raises")
     with LocalCluster(virtual_clock=True, raise_errors=False) as cluster:
@@ -118,6 +120,7 @@ def test_an_outage_is_waited_for_unless_the_bolt_says_otherwise():
             assert (running.failure() is not None) == fails
 
 
+@pytest.mark.slow
 def test_the_test_kit_raises_the_failure_but_late_rows_are_none():
     BROKEN.add("gives up")
     with pytest.raises(TopologyFailed, match="too odd"):

@@ -54,6 +54,7 @@ class Count(WindowedBolt):
         pass
 
 
+@pytest.mark.slow
 def test_components_say_how_far_their_time_is_who_holds_it_back_and_how_much_they_keep() -> None:
     builder = TopologyBuilder("clicks")
     builder.set_spout("clicks", Clicks())

@@ -214,6 +214,7 @@ class BlockingReliable(ReliableSpout):
     threads: ClassVar[set[int]]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [Blocking, BlockingReliable])
 def test_it_keeps_its_thread_and_the_row_for_which_it_waited(
     kind: type[Blocking | BlockingReliable], monkeypatch: pytest.MonkeyPatch
