@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterable, Sequence
+from functools import lru_cache
 from pathlib import PurePath
 
 import msgspec
@@ -30,11 +31,18 @@ def cause_of(error: BaseException) -> str:
     found = ""
     trace = error.__traceback__
     while trace is not None:
-        file = trace.tb_frame.f_code.co_filename
-        if not file.startswith(PACKAGE) and not any(part in file for part in NOT_THEIRS):
-            found = f" in {PurePath(file).name}:{trace.tb_lineno}"
+        if name := _name_user_file(trace.tb_frame.f_code.co_filename):
+            found = f" in {name}:{trace.tb_lineno}"
         trace = trace.tb_next
     return f"{type(error).__name__}{found}"
+
+
+@lru_cache(maxsize=256)  # each retry of a bad row asks again
+def _name_user_file(path: str) -> str:
+    """Return the name of a source file, or '' if it belongs to rainband or a library."""
+    if path.startswith(PACKAGE) or any(part in path for part in NOT_THEIRS):
+        return ""
+    return PurePath(path).name
 
 
 def cause_in(record: ErrorRecord) -> str:

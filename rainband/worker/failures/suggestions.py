@@ -27,7 +27,7 @@ def bad_row_entries(error: BaseException) -> frozenset[str]:
         return frozenset([_source_of(statuses[0])] if statuses[0] in BAD_ROW_STATUSES else [])
     name = type(error).__name__
     # The class of a wrapper also stands for every other error that it wraps.
-    is_wrapper = error.__cause__ is not None or any(map(own_statuses, with_causes(error)))
+    is_wrapper = error.__cause__ is not None or any(map(own_statuses, with_causes(error)[1:]))
     is_refused_value = isinstance(error, EmitRefused | StateRefused)
     if is_wrapper or is_refused_value or outage_kind_of(error) == SERVICE or NOT_ABOUT_THE_ROW.search(name):
         return frozenset()
