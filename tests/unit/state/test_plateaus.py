@@ -163,9 +163,10 @@ QUERIES = {
     ),
 }
 # The steps, their event time, and the rounds of one TTL that reach the plateau: three, and the rest for retries.
+# They are a multiple of four, because the queues peak once in each cycle of kills and rescalings.
 JOBS = {
     "untimed": (EXPIRING, None, 4),
-    "timed": (TIMED, "at", 7),
+    "timed": (TIMED, "at", 8),
     "windows": (WINDOWS, "at", 4),
     "sql": (QUERIES, "at", 4),
 }
