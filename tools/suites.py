@@ -151,7 +151,7 @@ def full() -> list[Step]:
     # Each is one process, because every xdist worker collects all tests again. The longest start first.
     # With a lower priority than this, one long simulation could wait for the cores until it times out.
     slow = f"nice -n 5 {BUILT} {patient} -m slow"
-    uncompiled = f"nice -n 5 env RAINBAND_OUTER_CASES=1 {ON_NEWEST} {patient}"
+    uncompiled = f"nice -n 5 {ON_NEWEST} {patient}"
     computing = [
         Stage("slow tests", f"{slow} tests/unit {' '.join(f'--ignore={path}' for path in COSTLY_FOLDERS)}"),
         Stage("simulations", f"nice -n 5 {PLAIN} {patient} tests/simulation"),

@@ -63,10 +63,12 @@ def test_holds_other_timers_blocking_calls_and_failures_break_no_law() -> None:
     assert sum(outcome.restores for outcome in outcomes) > 20
 
 
-def test_seeds_that_failed_once_do_not_fail_again() -> None:
+@pytest.mark.parametrize("part", range(3))
+def test_seeds_that_failed_once_do_not_fail_again(part: int) -> None:
+    corpus = read_corpus(CORPUS.read_text(encoding="utf-8"))
+    assert len({known.seed for known in corpus}) == len(corpus) > 10
     with Pool(os.cpu_count()) as pool:
-        outcomes = pool.map(run_known, read_corpus(CORPUS.read_text(encoding="utf-8")), 1)
-    assert len({outcome.options.seed for outcome in outcomes}) == len(outcomes) > 10
+        outcomes = pool.map(run_known, corpus[part::3], 1)
     bad = [outcome for outcome in outcomes if outcome.violation]
     assert not bad, "\n".join(report(outcome, shrink=True) for outcome in bad[:3])
 
