@@ -642,13 +642,16 @@ class MySqlChangesContract:
 
     def test_large_rows_are_parsed_a_few_at_a_time(self, server, monkeypatch):
         monkeypatch.setattr(binlog, "ITEM_BYTES_MAX", 1 << 20)
+        monkeypatch.setattr(binlog, "EVENTS_PER_CALL", 2)  # as when the transaction arrives in pieces
         with self.following(server, "ALTER TABLE notes ADD scan LONGBLOB") as source:
             server.run(
                 "INSERT INTO notes VALUES " + ", ".join([f"({n}, '', REPEAT('x', 200000))" for n in range(2, 42)])
             )
+            log = source.reader.log
+            until(lambda: log.receive(1000) or log.parser.items, lambda: "no row was parsed")
             for _ in range(40):
-                source.reader.log.receive(1000)
-            assert len(source.reader.log.parser.items) <= 6
+                log.receive(1000)
+            assert len(log.parser.items) <= 6
             assert [row[0] for row in catch_up(source)] == list(range(2, 42))
 
     def test_a_statement_in_another_character_set(self, server):

@@ -118,7 +118,7 @@ class Parser:
         Returns whether it has stopped because `receive` had no more. Raises UnreadableLog.
         """
         if not self.items:
-            self._item_bytes = 0
+            self._item_bytes = self._transaction_bytes if self._held else 0  # held rows become items too
         try:
             for _ in range(EVENTS_PER_CALL):
                 if len(self.items) > items_max or self._item_bytes > ITEM_BYTES_MAX:
