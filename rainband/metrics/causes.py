@@ -28,13 +28,13 @@ QUOTES_NAMES = re.compile(r"(?:Key|Attribute|Name|Type)Error|UnknownField")
 
 def cause_of(error: BaseException) -> str:
     """The exception type and the last line of user code that it passed, for example `ValueError in parse.py:33`."""
-    found = ""
+    location = ""
     trace = error.__traceback__
     while trace is not None:
         if name := _name_user_file(trace.tb_frame.f_code.co_filename):
-            found = f" in {name}:{trace.tb_lineno}"
+            location = f" in {name}:{trace.tb_lineno}"
         trace = trace.tb_next
-    return f"{type(error).__name__}{found}"
+    return f"{type(error).__name__}{location}"
 
 
 @lru_cache(maxsize=256)  # each retry of a bad row asks again
