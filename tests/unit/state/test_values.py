@@ -115,6 +115,15 @@ def test_small_differences_count(one, other):
     assert not same(copied(one), other)
 
 
+@pytest.mark.parametrize("kind", [set, dict.fromkeys, lambda parts: dict(enumerate(parts))])
+@pytest.mark.parametrize("last", [1.0, True, "1", 2])
+def test_one_replaced_part_of_a_large_table_in_an_object_counts(kind, last):
+    value = Plain(kind([*range(100, 400), 1]))
+    assert same(copied(value), value)
+    assert not same(Plain(kind([*range(100, 400), last])), value)
+    assert "cannot be pickled" in problem_of(Plain(kind([*range(100, 400), lambda: last])))
+
+
 def test_a_reordered_ordered_dict_differs():
     before = OrderedDict(a=1, b=2)
     after = copied(before)
