@@ -211,8 +211,8 @@ class RemoteStateFiles(WrittenBeside):
         for tries_left in (2, 1, 0):
             try:
                 self._files.invalidate_cache()
-                if self._files.exists(folder):
-                    self._files.rm(folder, recursive=True)
+                self._files.info(folder)  # `exists` would take any failure for a no
+                self._files.rm(folder, recursive=True)
                 return
             except FileNotFoundError:
                 pass  # another host is deleting it too, and the one that gets to the end leaves nothing

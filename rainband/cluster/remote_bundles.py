@@ -50,9 +50,10 @@ class RemoteBundles:
         """The digests of all blobs there. Raises StoreError."""
         with self._trouble("cannot be listed"):
             self._files.invalidate_cache()
-            if not self._files.exists(self._root):
+            try:
+                names: list[Any] = self._files.ls(self._root, detail=False)
+            except FileNotFoundError:
                 return set()
-            names: list[Any] = self._files.ls(self._root, detail=False)
         found = (str(name).rstrip("/").rpartition("/")[2] for name in names)
         return {name for name in found if DIGEST.match(name)}
 

@@ -109,6 +109,14 @@ class Block:
         return self.decoder(self.records)
 
 
+class PartlyListed(OSError):
+    """The error of a `partitions` that has found only some `names`. They are read while it is tried again."""
+
+    def __init__(self, problem: str, names: Sequence[str] = ()) -> None:
+        super().__init__(problem)
+        self.names = names
+
+
 class Reader:
     """The base class for reading one partition of a `Source`. Implement `read`, and keep `position` up to date."""
 

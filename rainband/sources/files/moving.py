@@ -10,6 +10,7 @@ for yesterday's, which has been deleted.
 from __future__ import annotations
 
 import os
+import re
 from collections import defaultdict, deque
 from collections.abc import Callable, Mapping, Sequence
 from fnmatch import fnmatchcase
@@ -32,7 +33,14 @@ def paths_read(patterns: Sequence[str], folder: str) -> dict[str, list[str]]:
             found.append(f"{url.scheme}://{url.netloc.rpartition('@')[2]}{url.path}".rstrip("/"))
         else:
             found += [os.path.normpath(pattern), os.path.realpath(os.path.join(folder, pattern))]
-    return {"path": found}
+    containers = list(filter(None, map(container_of, patterns)))  # apart, because stored plans have paths without them
+    return {"path": found, "container": containers} if containers else {"path": found}
+
+
+def container_of(url: str) -> str:
+    """The container in a URL such as abfss://raw@account/events, or ""."""
+    match = re.search(r"\b(?:abfss?|az)://([^/@:]+)@", url)
+    return match[1] if match else ""
 
 
 def moved_files(positions: Mapping[str, Any], files: Files, head_of: Callable[[Entry], bytes]) -> dict[str, str]:
@@ -69,6 +77,8 @@ def moved_files(positions: Mapping[str, Any], files: Files, head_of: Callable[[E
         if new and new not in positions and new not in taken:
             found[name] = new
             taken.add(new)
+    if files.unlisted and len(found) < len(lost):  # the others may be there, and would be read twice
+        raise next(iter(files.unlisted.values()))
     return found
 
 

@@ -74,6 +74,8 @@ class TableRecords:
         return self.decoder._table(columns)
 
     def _batches(self, path: str) -> Iterator[Any]:
+        if isinstance(self.format, Parquet | Avro) and getattr(self.content.file, "content_encoding", "") == "gzip":
+            raise ValueError("it has Content-Encoding: gzip. Store it without that compression")
         if isinstance(self.format, Parquet):
             rows = ParquetRows(self.content.file, path, self.decoder.fields)
             self.rows = rows.count

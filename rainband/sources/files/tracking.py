@@ -12,7 +12,7 @@ from __future__ import annotations
 import os
 import re
 from collections import defaultdict
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 from functools import cache, cached_property
 from itertools import chain, count
@@ -43,6 +43,10 @@ class Position(NamedTuple):
 
     def fits(self, head: bytes) -> bool:
         return len(head) >= self.head_size and crc32(head[: self.head_size]) == self.head_check
+
+    def has_version_of(self, entry: Entry) -> bool:
+        """Whether the listing alone shows that this is the remote file that was read."""
+        return not entry.inode and 0 < entry.identity == self.inode and self.read_size in (-1, entry.size)
 
 
 @dataclass
@@ -87,8 +91,9 @@ class Listing:
                 continue
             if not_in is not None and (entry.path, entry.inode) == (not_in.path, not_in.inode):
                 continue
-            if entry == file.entry or not position.head_size or position.fits(self.head_of(entry)):
-                file.entry, file.position = self.free.pop(entry.path), position._replace(inode=entry.inode)
+            is_unchanged = entry == file.entry or position.has_version_of(entry)
+            if is_unchanged or not position.head_size or position.fits(self.head_of(entry)):
+                file.entry, file.position = self.free.pop(entry.path), position._replace(inode=entry.identity)
                 return True
         return False
 
@@ -109,10 +114,13 @@ class Tracker:
         self.used.add(name)
         self.since[path_of(name)] = min(position.changed_at, self.since.get(path_of(name), inf))
 
-    def update(self, matching: list[Entry], beside: list[Entry]) -> None:
-        """Find each known file again, and add those that are new. `beside` are files that they may have become."""
+    def update(self, matching: list[Entry], beside: list[Entry], unlisted: Collection[str] = ()) -> None:
+        """Find each known file again, and add those that are new. `beside` are files that they may have become.
+
+        The partitions in `unlisted` stay as they are.
+        """
         listing = Listing([*beside, *matching], self.head_of)
-        known = [file for file in self.files.values() if not file.is_gone]
+        known = [file for file in self.files.values() if not file.is_gone and file.name not in unlisted]
         self._find([file for file in known if file.position.head_size], listing)
         self._find([file for file in known if not file.position.head_size], listing)  # anything fits these
         missed = [entry for entry in beside if entry.changed_at > self.since.get(_original_of(entry.path), inf)]
@@ -124,7 +132,7 @@ class Tracker:
         for entry in new:
             names = (entry.path if number == 1 else f"{entry.path}//{number}" for number in count(1))
             name = next(name for name in names if name not in self.used)
-            self.add(name, Position(inode=entry.inode, changed_at=entry.changed_at), entry)
+            self.add(name, Position(inode=entry.identity, changed_at=entry.changed_at), entry)
 
     def forget_ended(self) -> None:
         """Free old names for new files. The engine must get a list of partitions before the next `update`."""

@@ -41,6 +41,7 @@ def test_a_time_format_needs_a_year(format, count):
         ("events/*.csv", "events", 0),
         ("events/*.jsonl", "events/clean", 0),
         ("s3://lake/events", "s3://pond/events", 0),
+        ("abfss://raw@shop.dfs.core.windows.net/events", "abfss://clean@shop.dfs.core.windows.net/events", 0),
     ],
 )
 def test_a_followed_folder_that_includes_the_sink(pattern, folder, count):
