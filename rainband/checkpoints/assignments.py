@@ -140,7 +140,7 @@ def needed_files(checkpoint: Checkpoint, plan: Plan, tasks: Collection[int]) -> 
     if taken is None or not checkpoint.plan:
         return dict.fromkeys([name for part in checkpoint.parts for name in part.files])
     # Parts may have inherited the same file, and files with equal bytes have one name.
-    shared = shared_states(Plan.decode(checkpoint.plan))
+    shared = list(shared_states(StateMapping(checkpoint, plan), tasks))
     wanted = {name: list(shared) for part in checkpoint.parts if part.disk is None for name in part.files}
     for part, assignments in taken:
         for indexes, found in runs_of_files(part, assignments):
@@ -150,11 +150,14 @@ def needed_files(checkpoint: Checkpoint, plan: Plan, tasks: Collection[int]) -> 
     return {name: Selection(tuple(assignments)) for name, assignments in wanted.items()} | dict.fromkeys(rest)
 
 
-def shared_states(plan: Plan) -> list[GroupAssignment]:
-    """All tasks of a component have the same rows in these, so those of its first task are taken."""
-    firsts = [(plan.tasks[name][0], component) for name, component in plan.components.items()]
-    places = [(task, name) for task, component in firsts for name, is_shared in component.states.items() if is_shared]
-    return [GroupAssignment(task, name, task, name, packed(1)) for task, name in places]
+def shared_states(mapping: StateMapping, tasks: Collection[int]) -> Iterator[GroupAssignment]:
+    """The shared states that these new tasks may need: their own, and the first task's. See broadcasts.py."""
+    for old in mapping.old.components.values():
+        for state in [state for state, is_shared in old.states.items() if is_shared]:
+            successors = mapping.new.tasks.get(mapping.state(old.id, state)[0], ())
+            for index, (task, heir) in enumerate(zip(mapping.old.tasks[old.id], successors, strict=False)):
+                if index == 0 or heir in tasks:
+                    yield GroupAssignment(task, state, task, state, packed(1))
 
 
 def selected(piece: bytes, selection: Selection) -> bytes:

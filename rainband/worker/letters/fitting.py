@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
+from rainband.checkpoints.broadcasts import BroadcastHeirs
 from rainband.checkpoints.files import LETTERS, SavedRows
 from rainband.checkpoints.mapping import StateMapping
 from rainband.errors import Refused
-from rainband.groupings.specs import FIELDS, GLOBAL
+from rainband.groupings.specs import ALL, FIELDS, GLOBAL
 from rainband.topology.plan import InputPlan, Plan
 from rainband.worker.letters.kept import KeptLetter, decode_letter, encode_letter
 from rainband.worker.letters.letter import Letter
@@ -40,11 +41,28 @@ def row_for(letter: Letter, fields: tuple[str, ...]) -> tuple[object, ...]:
     return tuple([by_name.get(name, renamed.get(name)) for name in fields])
 
 
-class LetterRedistribution:
-    """Gives the letters of a savepoint to the tasks that can replay them. No deploy drops a letter."""
+def is_broadcast(kept: KeptLetter, plan: Plan) -> bool:
+    """Whether the letter belongs to an input that its bolt reads through an all_grouping."""
+    bolt = plan.components.get(kept.component)
+    if bolt is None or kept.consumer or kept.late_by_s is not None or not kept.stream:  # a timer has no stream
+        return False
+    sources = [source for source in bolt.inputs if (source.component, source.stream) == (kept.source, kept.stream)]
+    if not sources and kept.fields:  # its sender was replaced, or the bolt has called `dead_letter` itself
+        for source in bolt.inputs:
+            if {*kept.fields} <= {*plan.components[source.component].streams[source.stream].fields}:
+                sources.append(source)
+    return {source.kind for source in sources} == {ALL}
 
-    def __init__(self, mapping: StateMapping, task_of_key: Callable[[str, object], int]) -> None:
+
+class LetterRedistribution:
+    """Gives the letters of a savepoint to the tasks that can replay them.
+
+    Those of broadcasts are copied or dropped with their task's shared state. No deploy drops any other letter.
+    """
+
+    def __init__(self, mapping: StateMapping, task_of_key: Callable[[str, object], int], heirs: BroadcastHeirs) -> None:
         self.mapping = mapping
+        self.heirs = heirs
         self.task_of_key = task_of_key
         self.found: dict[str, tuple[int, bytes]] = {}
 
@@ -60,9 +78,21 @@ class LetterRedistribution:
     def moved(self) -> Iterator[SavedRows]:
         for letter_id, (index, data) in sorted(self.found.items()):
             kept = decode_letter(data)
+            was_broadcast = is_broadcast(kept, self.mapping.old)
             names = kept.component, kept.source, kept.consumer
             kept.component, kept.source, kept.consumer = [self.mapping.component(name) or name for name in names]
-            yield self._task_for(kept, index), LETTERS, [(letter_id, encode_letter(kept))]
+            for copy, task in enumerate(self._find_tasks(kept, names[0], index, was_broadcast)):
+                if copy:  # ids are unique across tasks
+                    kept.id = f"{letter_id}.{task - self.mapping.new.tasks[kept.component].start}"
+                yield task, LETTERS, [(kept.id, encode_letter(kept))]
+
+    def _find_tasks(self, kept: KeptLetter, before: str, index: int, was_broadcast: bool) -> Sequence[int]:
+        plan = self.mapping.new
+        if is_broadcast(kept, plan):
+            return self.heirs.find(before, index, kept.component) if was_broadcast else plan.tasks[kept.component]
+        if was_broadcast and index > 0 and kept.component not in plan.components:
+            return ()  # if the bolt returns, all its tasks get the first one's letters
+        return [self._task_for(kept, index)]
 
     def _task_for(self, kept: KeptLetter, index: int) -> int:
         plan, name = self.mapping.new, kept.component
