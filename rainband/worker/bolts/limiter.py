@@ -8,10 +8,21 @@ from typing import Any
 
 from mypy_extensions import i64
 
-from rainband.errors import RetryLater
+from rainband.acker.tree import Tree
+from rainband.error_kinds import is_network
+from rainband.errors import FailTopology, FailTuple, RetryLater
 from rainband.topology.tuples import Tuple
-from rainband.worker.bolts.input_queue import InputQueue
+from rainband.worker.bolts.input_queue import InputQueue, has_batch_limit
+from rainband.worker.bolts.network_retries import NetworkRetries
 from rainband.worker.rate_limits.throttle import Refusals, Throttle
+
+
+def splits_batch(tups: list[Tuple], error: BaseException) -> bool:
+    """Whether it is a network error that would fail a whole batch, which is not yet being searched for a bad row."""
+    if isinstance(error, (FailTuple, FailTopology)) or not is_network(error):
+        return False
+    tree = tups[0]._anchor
+    return isinstance(tree, Tree) and not tree.failed and not has_batch_limit(tree)
 
 
 class Callbacks:
@@ -61,6 +72,12 @@ class RateLimiter:
         self.to_put_back: Refusals | None = None
         self.is_in_turn = False
         self.has_shut_gate = False
+        self.network: NetworkRetries | None = None
+
+    def use_network_retries(self, network: NetworkRetries) -> None:
+        self.network = network
+        if self.inline is None:  # the throttle must see the calls that overtake the first one to time out
+            self.ensure_throttle()
 
     def ensure_throttle(self) -> Throttle:
         """Its throttle, which sees all calls from now on. Tasks without one pay nothing for it."""
@@ -128,12 +145,19 @@ class RateLimiter:
     ) -> Refusals | None:
         """If `error` asks to wait, pause, and return the refusals of this call. None if the call has failed."""
         wait = RetryLater.of(error, self.wall())
-        if wait is None or self.input.task.target is None:
+        network = self.network
+        if self.input.task.target is None or (wait is None and (network is None or not splits_batch(tups, error))):
             return None
         throttle, now, newest = self.ensure_throttle(), self.clock(), int(self.calls_begun)
         number = newest if number < 0 else number
         refusals = earlier or throttle.refusals_of(tups, number)
         refusals.tups = tups
+        if wait is None:
+            if network is None or not network.repeats(throttle, refusals, error, number, now):
+                return None
+            # A pause restarts all timeouts. If each prompt repeat did, a lost tuple would never time out.
+            self.pause_until(throttle.ready_at if throttle.ready_at > now else 0.0)
+            return refusals
         waits = throttle.waits(refusals, error, wait, number, range(newest - in_flight + 1, newest + 1), now)
         if waits or throttle.refused_until > now:
             self.pause_until(throttle.ready_at)

@@ -5,7 +5,7 @@
     they do, and it is refused again  this try counts, like any other error
     nothing succeeds                  the task goes on waiting, unless the user has set a limit
 
-Only tasks with `rate=`, and those that have been refused, have a throttle.
+Only tasks with `rate=`, those that have been refused, and those that repeat network errors have a throttle.
 """
 
 from __future__ import annotations
@@ -81,6 +81,7 @@ class Throttle:
         self.pause_s = 0.0
         self.refused_since = inf
         self.reason = ""
+        self.has_planned_waits = False
 
     @property
     def ready_at(self) -> float:
@@ -105,6 +106,9 @@ class Throttle:
         start = max(self.ready_at, now - CATCH_UP_S if self.is_behind else now)
         self.next_at, self.is_behind = start + seconds, has_more
 
+    def delay_until(self, at: float) -> None:
+        self.next_at = max(self.next_at, at)
+
     def succeeded(self, number: int, now: float) -> None:
         self.succeeded_number = max(self.succeeded_number, number)
         self.progress = self.metrics.progress
@@ -118,7 +122,8 @@ class Throttle:
         if self.progress != self.metrics.progress:  # some of the requests within the call were answered
             self.progress, self.pauses, self.refused_since, refusals.count = self.metrics.progress, 0, inf, 0
         if wait.is_planned:
-            self.next_at = max(self.next_at, now + (wait.after_s or 0.0))
+            self.has_planned_waits = True
+            self.delay_until(now + (wait.after_s or 0.0))
             return True
         self.refused_since = min(self.refused_since, now)
         if wait.is_implied and now >= self.refused_since + self.patience_s:
@@ -192,7 +197,8 @@ class Throttle:
 
     def report(self, queued: int, now: float) -> dict[str, Any]:
         """Its fields of a TaskCount."""
-        counts: dict[str, Any] = {"throttled": queued > 0 and now < self.ready_at + LATELY_S}
+        is_limited = self.limits is not None or self.reason != "" or self.has_planned_waits
+        counts: dict[str, Any] = {"throttled": is_limited and queued > 0 and now < self.ready_at + LATELY_S}
         until = max(self.refused_until, self.keys_paused_until)
         if self.reason and now < until + LATELY_S and (queued or now < until):
             counts["refused"] = self.reason
