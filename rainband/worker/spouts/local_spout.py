@@ -7,10 +7,12 @@ from typing import Any
 
 from rainband.checkpoints.files import SPOUT
 from rainband.checkpoints.snapshot import Restoring, Snapshot
+from rainband.errors import describe_error
 from rainband.metrics.summary import LAG
 from rainband.topology.context import TopologyContext
 from rainband.topology.position_log import resolve_position
 from rainband.worker.flow.task_runner import NEVER
+from rainband.worker.spouts.activation import Activation
 from rainband.worker.spouts.feeding import SpoutFeed, without_notes
 from rainband.worker.spouts.replay import ReplayingSpout
 from rainband.worker.spouts.task import SpoutTask
@@ -37,6 +39,18 @@ class LocalSpout(LocalTask):
         self.saved: tuple[object, bool] | None = None
         self.is_live: bool = getattr(instance, "_is_live", False)  # it has no backlog, and may never be idle
         self.first_row_at: float | None = None
+        self.activation = Activation()
+        self.emits_at_error = 0
+
+    def note_activate_error(self, error: BaseException) -> None:
+        self.activation.set_error(describe_error(error).partition("\n")[0])
+        self.emits_at_error = int(self.runner.emitter.begun)
+
+    def check_activate_error(self) -> str:
+        """Return the error of the last `activate`, unless the spout has emitted or finished since."""
+        if self.runner.emitter.begun != self.emits_at_error or self.exhausted:
+            self.activation.set_error("")
+        return self.activation.error
 
     @property
     def reliable(self) -> ReplayingSpout | None:
@@ -134,6 +148,8 @@ class LocalSpout(LocalTask):
             counts["pending"] -= trees.tracked - trees.acked - trees.failed
         for name in ("tracked", "acked"):
             counts[name] += self.context.metrics.more_emitted
+        if error := self.check_activate_error():
+            counts["outage"] = f"it has emitted nothing since activate raised {error}"
         return counts | {"finished": self.has_finished, "late_by_s": self.late_by_s}
 
     @property
@@ -211,6 +227,8 @@ class LocalSpout(LocalTask):
 
     def take_over(self, survivor: LocalSpout, restoring: Restoring) -> None:
         """Continue a spout of the previous generation that cannot seek."""
+        survivor.check_activate_error()
+        self.activation = survivor.activation
         self.runner.take_over(survivor.runner, restoring.number, restoring.now)
         if survivor.feed is not None:
             survivor.feed.attach(self.runner, self.context)
