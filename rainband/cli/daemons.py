@@ -311,7 +311,10 @@ def stopped_by_signals(on_signal: Callable[[], None] | None = None) -> Iterator[
             on_signal()
         raise KeyboardInterrupt
 
-    before = handle_signals((signal.SIGINT, signal.SIGTERM, signal.SIGHUP), interrupt)
+    numbers = [signal.SIGINT, signal.SIGTERM]
+    if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # nohup ignores it
+        numbers.append(signal.SIGHUP)
+    before = handle_signals(numbers, interrupt)
     try:
         yield
     finally:
