@@ -8,11 +8,15 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable, Iterator, Sequence
+from operator import attrgetter
 from types import CodeType, FrameType, FunctionType, MethodType
 
 from rainband.worker.offloop.calls import OffLoopCalls
 from rainband.worker.offloop.runners import AsyncCallRunner, ThreadCallRunner
 from rainband.worker.tasks.local_task import LocalTask
+
+# Not its identity, because a class that was pickled by value gets new code each time that a task loads it.
+PLACE_OF = attrgetter("co_filename", "co_firstlineno", "co_qualname")
 
 
 class StackOwners:
@@ -22,10 +26,10 @@ class StackOwners:
         self.tasks = list(tasks)
         self.calls = calls
         self.loop_thread = loop_thread
-        self.by_code: dict[int, list[LocalTask]] = {}  # by id, because code from different files can be equal
+        self.by_code: dict[object, list[LocalTask]] = {}
         for task in self.tasks:
             for code in list_code(task.instance):
-                self.by_code.setdefault(id(code), []).append(task)
+                self.by_code.setdefault(PLACE_OF(code), []).append(task)
 
     def find_scheduled(self, thread: int) -> list[LocalTask]:
         """Return the tasks whose turn it is on a thread. There are none on a thread that a component has started."""
@@ -46,9 +50,9 @@ class StackOwners:
 
         Components can share code. Then `scheduled` decides, or else the inner frames do.
         """
-        owners = self.by_code.get(id(frames[0].f_code), [])
+        owners = self.by_code.get(PLACE_OF(frames[0].f_code), [])
         if owners:
-            for candidates in (scheduled, *(self.by_code.get(id(frame.f_code), []) for frame in frames)):
+            for candidates in (scheduled, *(self.by_code.get(PLACE_OF(frame.f_code), []) for frame in frames)):
                 owners = [task for task in owners if task in candidates] or owners
         return owners
 
