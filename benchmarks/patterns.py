@@ -4,26 +4,22 @@ from __future__ import annotations
 
 import statistics
 
-from benchmarks.harness import DRAIN_S, READY_S, TOPOLOGIES, Cluster
-from benchmarks.peers.processes import cpu_seconds
+from benchmarks.backlogs import Cost, measure_backlog
+from benchmarks.harness import TOPOLOGIES, Cluster
 from benchmarks.results import WrongCount
 from rainband.build import optimisation
 from rainband.packaging.bundle import load_topology
 
-ROWS = 300_000
+ROWS = 700_000
 FORMS = ("by-hand", "pattern")
 
 
-def run(cluster: Cluster, form: str, rows: int) -> tuple[float, dict[str, int]]:
-    """The worker's CPU microseconds per row, and the number and checksum of the matches."""
+def run(cluster: Cluster, form: str, rows: int) -> tuple[Cost, dict[str, int]]:
+    """The cost of the run, and the number and checksum of the matches."""
     topology = load_topology(TOPOLOGIES / "logins.py", "topology", [form, str(rows)])
     running = cluster.client.submit(topology, name=cluster.fresh_directory().name, active=False)
     try:
-        (worker,) = running.wait_until(lambda now: now.workers_running == 1, READY_S).workers
-        before = cpu_seconds([worker.pid])
-        running.activate()
-        running.wait_drained(5 * DRAIN_S)
-        return (cpu_seconds([worker.pid]) - before) / rows * 1e6, running.state("total")
+        return measure_backlog(running), running.state("total")
     finally:
         running.kill(wait_s=0)
 
@@ -31,10 +27,12 @@ def run(cluster: Cluster, form: str, rows: int) -> tuple[float, dict[str, int]]:
 def compare(rounds: int, rows: int = ROWS) -> dict[str, object]:
     costs: dict[str, list[float]] = {form: [] for form in FORMS}
     results = []
+    checkpoints = []
     with Cluster() as cluster:
         for form in FORMS * rounds:
             cost, result = run(cluster, form, rows)
-            costs[form].append(cost)
+            costs[form].append(cost.cpu_s / rows * 1e6)
+            checkpoints.append(cost.checkpoints or 0)
             results.append(result)
     if not results[0] or results != results[:1] * len(results):
         raise WrongCount(f"the two forms have found other matches: {results}")
@@ -44,5 +42,6 @@ def compare(rounds: int, rows: int = ROWS) -> dict[str, object]:
         "by_hand_us": by_hand,
         "pattern_us": pattern,
         "ratio": round(pattern / by_hand, 2),
+        "checkpoints": min(checkpoints),
         "by_round": costs,
     }

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime
 import json
+import os
 import platform
 import subprocess
 import sys
@@ -15,6 +16,7 @@ from typing import Any
 import psutil
 
 from benchmarks import pages, stores
+from benchmarks.backlogs import CHECKPOINTS_MIN
 from benchmarks.catalogue import BENCHMARKS
 from benchmarks.peers.processes import machine_busy_seconds
 from benchmarks.results import versions
@@ -60,15 +62,28 @@ RUN = {
 TIMED = {"steady", "steady-more", "setups", "peers", "combined", "unacked"}  # comparisons that take `--seconds`
 
 
+class TooShort(Exception):
+    """A backlog was finished before enough checkpoints had been taken."""
+
+
+def check_length(result: Any) -> None:
+    if isinstance(result, dict) and result.get("checkpoints", CHECKPOINTS_MIN) < CHECKPOINTS_MIN:
+        raise TooShort(f"a run had only {result['checkpoints']} of {CHECKPOINTS_MIN} checkpoints. Enlarge its input")
+
+
 def measure_all(rounds: int, only: str, seconds: float | None = None) -> int:
     """Measure the results that `only` names, or all, and write the page. Returns 1 if one failed.
 
     The other results stay. `runs` says for each result when, where and with which build it was measured. `seconds`
-    is passed on to the benchmarks that have measuring windows.
+    is passed on to the benchmarks that have measuring windows. The result of a shortened run is not stored.
     """
     names = only.split(",") if only else list(RUN)
     if unknown := [name for name in names if name not in RUN]:
         print(f"error: the page has no result {unknown[0]!r}, only {', '.join(RUN)}", file=sys.stderr)
+        return 1
+    if "RAINBAND_BENCH_FILES" in os.environ or (seconds is not None and seconds < CHECKPOINTS_MIN):
+        fix = f"Unset RAINBAND_BENCH_FILES, and keep --seconds at {CHECKPOINTS_MIN} or more"
+        print(f"error: shortened runs are not stored. {fix}, or run one benchmark by its name", file=sys.stderr)
         return 1
     results = json.loads(RESULTS.read_text()) if RESULTS.exists() else {"runs": {}}
     failed = []
@@ -78,9 +93,14 @@ def measure_all(rounds: int, only: str, seconds: float | None = None) -> int:
         run = {"command": command, **machine(), "rounds": rounds, "was_idle": is_idle()}
         began = time.monotonic()
         try:
-            results[name], results["runs"][name] = measure(command.split(), rounds), run
-        except subprocess.CalledProcessError:
+            result = measure(command.split(), rounds)
+            check_length(result)
+        except (subprocess.CalledProcessError, TooShort) as error:
+            print(f"error: {name}: {error}", file=sys.stderr)
             failed.append(name)
+        else:
+            results[name] = result
+            results["runs"][name] = run
         print(f"{name}: {'failed after ' * (name in failed)}{time.monotonic() - began:.0f} s", file=sys.stderr)
         RESULTS.write_text(json.dumps(results, indent=1) + "\n")
     try:

@@ -23,7 +23,7 @@ WORKERS = (1, 2, 4, 8)
 WIDE_WORKERS = 16
 TRICKLE_PER_S = 200
 WARM_UP_S = 1.5
-SECONDS = 2.5
+SECONDS = 5.0
 ORDERS = 20_000
 
 Figures = dict[str, float]

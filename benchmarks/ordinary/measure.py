@@ -14,6 +14,7 @@ from confluent_kafka import Producer
 from servers import free_port
 from servers.kafka import KafkaBroker
 
+from benchmarks.backlogs import CHECKPOINTS_MIN
 from benchmarks.harness import Cluster
 from benchmarks.kafka_job.measure import BYTEWAX, QUIX
 from benchmarks.ordinary.jobs import KEYS, MANY_KEYS, ROWS_PER_S, SHUFFLES, STATES, VALUES, user
@@ -31,9 +32,8 @@ JOBS = {
     "quix": COMMON,  # it shuffles through Kafka, whose work would not be counted
 }
 PARTS = {"keys": MANY_KEYS, "types": [*COMMON, *IN_PLACE, "sliding-execute", *SHUFFLES]}
-# Whole checkpoint intervals. rainband gets two, because its source runs ahead of the step by a varying number of rows.
-SECONDS = {"rainband": 2, "bytewax": 1, "quix": 1}
-KAFKA_ROWS = 200_000
+SECONDS = CHECKPOINTS_MIN  # each engine saves its state once a second
+KAFKA_ROWS = 400_000
 TIMEOUT_S = 180
 
 
@@ -50,7 +50,7 @@ def cost_of(job: str, folder: Path, is_running: Callable[[], bool] = lambda: Tru
 
 
 def on_rainband(job: str, folder: Path, cluster: Cluster) -> float:
-    topology = load_topology(HERE / "on_rainband.py", "topology", [job, str(folder), str(SECONDS["rainband"])])
+    topology = load_topology(HERE / "on_rainband.py", "topology", [job, str(folder), str(SECONDS)])
     running = cluster.client.submit(topology, name=folder.name)
     try:
         cost = cost_of(job, folder)
@@ -66,7 +66,7 @@ def on_peer(engine: str, python: Path, job: str, folder: Path, servers: str) -> 
     if job in SHUFFLES:
         addresses = [f"127.0.0.1:{free_port()}" for _ in range(2)]
         arguments = [[process, *addresses] for process in ("0", "1")]
-    command = [str(python), str(HERE / f"on_{engine}.py"), job, str(folder), str(SECONDS[engine])]
+    command = [str(python), str(HERE / f"on_{engine}.py"), job, str(folder), str(SECONDS)]
     processes = [Group([*command, *own], folder / "log", cwd=folder) for own in arguments]
     try:
         return cost_of(job, folder, lambda: all(process.running for process in processes))

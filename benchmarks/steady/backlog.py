@@ -17,7 +17,7 @@ from benchmarks.steady.traffic import START_S, Figures
 from rainband.build import optimisation
 
 FORMS = ("stream-at-least-once", "stream", "quix", "bytewax", "pathway", "loop")
-ROWS = 200_000
+ROWS = 600_000  # over five seconds of work for each engine
 TIMEOUT_S = 600.0
 
 

@@ -8,25 +8,25 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-from benchmarks.everyday.measure import END_S, pathway_python, worker_cpu_s
+from benchmarks.backlogs import END_S, Cost, run_topology
+from benchmarks.everyday.measure import pathway_python
 from benchmarks.harness import TOPOLOGIES, Cluster
 from benchmarks.results import Result, WrongCount
 from benchmarks.whole_jobs.inputs import Input
 from rainband.packaging.bundle import load_topology
 
-JOBS = ("dicts", "orders", "models")
-ROWS = 100_000
+ROWS = {"dicts": 700_000, "orders": 300_000, "models": 300_000}
 SHORT_ROWS = 500
 
-Engine = Callable[[Input, Path], float]
+Engine = Callable[[Input, Path], Cost]
 
 
-def run_rainband(cluster: Cluster, given: Input, home: Path) -> float:
+def run_rainband(cluster: Cluster, given: Input, home: Path) -> Cost:
     topology = load_topology(TOPOLOGIES / "whole_jobs.py", given.job, [str(given.path), str(home)])
-    return worker_cpu_s(cluster, topology, home.name)
+    return run_topology(cluster, topology, home.name)
 
 
-def run_script(python: Path, engine: str, given: Input, home: Path) -> float:
+def run_script(python: Path, engine: str, given: Input, home: Path) -> Cost:
     command = [str(python), str(Path(__file__).resolve().with_name(f"on_{engine}.py")), given.job, str(given.path)]
     clean = {"HOME": str(home)}  # no setting of the caller may turn telemetry on
     if engine == "loop":
@@ -34,10 +34,10 @@ def run_script(python: Path, engine: str, given: Input, home: Path) -> float:
     done = subprocess.run(command, cwd=home, env=clean, capture_output=True, text=True, timeout=END_S, check=False)
     if done.returncode:
         raise WrongCount(f"{engine} has not finished {given.job}: {done.stderr[-1000:]}")
-    return float(done.stdout)
+    return Cost(float(done.stdout))
 
 
-def measure_job(cluster: Cluster, job: str, rounds: int, rows: int) -> dict[str, list[float]]:
+def measure_job(cluster: Cluster, job: str, rounds: int, rows: int) -> Result:
     engines: dict[str, Engine] = {
         "rainband": partial(run_rainband, cluster),
         "loop": partial(run_script, Path(sys.executable), "loop"),
@@ -45,25 +45,30 @@ def measure_job(cluster: Cluster, job: str, rounds: int, rows: int) -> dict[str,
     if job != "models":
         engines["pathway"] = partial(run_script, pathway_python(), "pathway")
 
-    def run(engine: str, given: Input) -> float:
+    def run(engine: str, given: Input) -> Cost:
         home = cluster.fresh_directory()
-        cpu_s = engines[engine](given, home)
+        cost = engines[engine](given, home)
         if not given.is_copied_to(home):
             raise WrongCount(f"{engine} has not written the right rows in {job}")
-        return cpu_s
+        return cost
 
     short = Input(job, SHORT_ROWS, cluster.directory)
     long = Input(job, SHORT_ROWS + rows, cluster.directory)
-    start_s = {engine: run(engine, short) for engine in engines}
+    checkpoints = []
     costs: dict[str, list[float]] = {engine: [] for engine in engines}
     for number in range(rounds):
         for engine in list(engines)[:: -1 if number % 2 else 1]:
-            costs[engine].append(round(1e6 * (run(engine, long) - start_s[engine]) / rows, 2))
-            print(f"round {number + 1}: {job}, {engine}: {costs[engine][-1]} µs", file=sys.stderr)
-    return costs
+            start_s = run(engine, short).cpu_s
+            cost = run(engine, long)
+            if cost.checkpoints is not None:
+                checkpoints.append(cost.checkpoints)
+            costs[engine].append(round(1e6 * (cost.cpu_s - start_s) / rows, 2))
+            print(f"round {number + 1}: {job}, {engine}: {costs[engine][-1]} µs, {cost}", file=sys.stderr)
+    return {**costs, "rows": rows, "checkpoints": min(checkpoints)}
 
 
-def compare(rounds: int, rows: int = ROWS) -> Result:
+def compare(rounds: int, rows: int | None = None) -> Result:
     """For each job and engine, the microseconds per row in each round. Raises WrongCount."""
     with Cluster() as cluster:
-        return {"rows": rows, **{job: measure_job(cluster, job, rounds, rows) for job in JOBS}}
+        jobs = {job: measure_job(cluster, job, rounds, rows or ROWS[job]) for job in ROWS}
+    return {**jobs, "checkpoints": min(job["checkpoints"] for job in jobs.values())}

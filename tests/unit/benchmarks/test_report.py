@@ -59,6 +59,19 @@ def test_some_results_are_measured_anew_and_the_others_stay(tmp_path, monkeypatc
     assert report.measure_all(5, "hot") == 1
 
 
+@pytest.mark.parametrize(("checkpoints", "files", "seconds"), [(4, None, None), (9, "5", None), (9, None, 2)])
+def test_a_shortened_run_is_not_stored(checkpoints, files, seconds, tmp_path, monkeypatch) -> None:
+    (tmp_path / "results.json").write_text(RESULTS.read_text())
+    monkeypatch.setattr(report, "RESULTS", tmp_path / "results.json")
+    monkeypatch.setattr(report, "write_page", lambda results: None)
+    monkeypatch.setattr(report, "is_idle", lambda: True)
+    monkeypatch.setattr(report, "measure", lambda arguments, rounds: {"checkpoints": checkpoints})
+    if files:
+        monkeypatch.setenv("RAINBAND_BENCH_FILES", files)
+    assert report.measure_all(3, "everyday", seconds) == 1
+    assert json.loads(report.RESULTS.read_text()) == json.loads(RESULTS.read_text())
+
+
 def test_the_page_shows_the_stored_results() -> None:
     stored = (DOCS / "reference" / "benchmarks.md").read_text()
     assert page(TEMPLATE.read_text(), json.loads(RESULTS.read_text())) == stored
