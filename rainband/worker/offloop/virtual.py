@@ -5,6 +5,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable, Iterator
+from contextvars import Context, copy_context
+from copy import copy
+from functools import partial
 from typing import Any
 from weakref import WeakSet
 
@@ -36,6 +39,12 @@ def outside_of_loops() -> Iterator[None]:
             asyncio.tasks._enter_task(outer, task)
 
 
+def call_as_on_thread(call: OffLoopCall) -> Any:
+    CURRENT_CALL.set(call)
+    with outside_of_loops():
+        return call.function()
+
+
 class VirtualLoop(asyncio.SelectorEventLoop):
     """An asyncio loop that uses a clock, and runs only callbacks that are due, and only when it is told to.
 
@@ -47,6 +56,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         self.virtual = clock
         self.ahead = 0.0
         self.threads = 0
+        self.patience_s = SILENCE_S
         self.work_timers: WeakSet[asyncio.TimerHandle] = WeakSet()  # set by calls that may emit, or by their tasks
 
     def call_at(self, *args: Any, **options: Any) -> asyncio.TimerHandle:  # type: ignore[override]
@@ -124,13 +134,21 @@ class VirtualCallRunner:
         self.results = results
         self.loop = VirtualLoop(clock)
         self.tasks: dict[asyncio.Task[None], OffLoopCall] = {}
-        self.patience_s = SILENCE_S
+        self.thread_contexts: dict[int, Context] = {}
+        self.context: Context | None = None
+
+    def for_thread(self, executor: int | None) -> VirtualCallRunner:
+        """Return a runner on the same loop. With a blocking `executor`, calls see no loop, and share one context."""
+        runner = copy(self)
+        runner.context = None if executor is None else self.thread_contexts.setdefault(executor, copy_context())
+        return runner
 
     def stack(self, component: str) -> str:
         return "\n".join(stack_of(task) for task, call in self.tasks.items() if call.component == component)
 
     def submit(self, call: OffLoopCall) -> None:
-        task = self.loop.create_task(run_call(call, self.results))
+        function = None if self.context is None else partial(self.context.run, call_as_on_thread, call)
+        task = self.loop.create_task(run_call(call, self.results, function))
         self.tasks[task] = call
         task.add_done_callback(self._done)
         self.loop.run_due()
@@ -141,17 +159,17 @@ class VirtualCallRunner:
 
     def _done(self, task: asyncio.Task[None]) -> None:
         del self.tasks[task]
-        self.patience_s = SILENCE_S
+        self.loop.patience_s = SILENCE_S
 
     def advance(self) -> None:
         self.loop.run_due()
 
     def wait_outside(self, timeout_s: float) -> bool:
         """Let real time pass if a call may be waiting for a socket or a thread. Returns whether anything arrived."""
-        if not self.tasks or self.patience_s <= 0.0 or not self.loop.outside:
+        if not self.tasks or self.loop.patience_s <= 0.0 or not self.loop.outside:
             return False
-        came = self.loop.wait_outside(min(timeout_s, self.patience_s))
-        self.patience_s = SILENCE_S if came else self.patience_s - timeout_s
+        came = self.loop.wait_outside(min(timeout_s, self.loop.patience_s))
+        self.loop.patience_s = SILENCE_S if came else self.loop.patience_s - timeout_s
         self.loop.run_due()
         return came
 
