@@ -7,6 +7,7 @@ import sys
 from collections.abc import Callable
 from typing import Any
 
+from rainband.logs.host_time import HostTime
 from rainband.logs.lines import STREAMS, TEXT, USER_ERRORS, JsonFormat, LineHandler, Origin, PrintedLines
 from rainband.worker.process.logfile import LogFile
 
@@ -21,6 +22,7 @@ class OwnLog:
 
     def __init__(self, log: LogFile, as_json: bool, origin: Callable[[], Origin]) -> None:
         self._handler = LineHandler(log.put, JsonFormat(origin)) if as_json else logging.StreamHandler()
+        logging.Formatter.converter = HostTime()  # also for the job's own handlers, which write into the same log
         logging.basicConfig(level=logging.INFO, format=TEXT, handlers=[self._handler])
         self._real_basic_config = logging.basicConfig
         self._has_warned = False
