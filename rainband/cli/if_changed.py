@@ -20,6 +20,7 @@ from rainband.cli.requirements import ListedRequirements
 from rainband.client.client import Client
 from rainband.errors import TopologyNotFound, UsageError
 from rainband.packaging.located import locate
+from rainband.packaging.packages import list_package_files
 from rainband.packaging.project import project_files
 from rainband.packaging.requirements import constraints_in, folder_in
 from rainband.topology.graph import Topology
@@ -53,7 +54,7 @@ def make_fingerprint(
         "release": [VERSION, *sys.version_info[:2]],
         "target": [file, attribute, topology.script, *arguments, revision],
         "settings": {name: value for name, value in topology.plan.config.items() if name != "topology.requirements"},
-        "files": _hash_code(project, file),
+        "files": _hash_code(project, file) | _hash_files(list_package_files(topology.plan).items()),
         "requirements": _describe_requirements(requirements),
     }
     return hashlib.sha256(ascii(msgspec.to_builtins(parts, order="sorted")).encode()).hexdigest()

@@ -40,10 +40,13 @@ from rainband.client.savepoints import Adjustments, read_savepoint, spouts_of
 from rainband.client.submission import dry_run
 from rainband.client.verification import watch
 from rainband.clock import SystemClock
+from rainband.config.settings import Config
 from rainband.errors import NotReached, Refused, TopologyNotFound, UsageError
 from rainband.packaging.bundle import project_of
 from rainband.packaging.environment import recording_variables
 from rainband.packaging.left_behind import modules_left_behind, recording_imports
+from rainband.packaging.packages import PACKAGES, list_package_files
+from rainband.packaging.upload_check import UploadCheck
 from rainband.records.checkpoints import EVERYTHING
 from rainband.records.deploys import Submission
 from rainband.records.statistics import Statistics
@@ -104,7 +107,7 @@ class LoadedCode:
     topology: Topology
     project: Path | None
     fingerprint: str
-    variables: Sequence[str]  # of the environment, read on import
+    variables: Sequence[str]  # of the environment, that the code gets here
     left_behind: list[str]
 
 
@@ -145,7 +148,11 @@ def load_code(options: SubmitOptions, output: DeployOutput) -> LoadedCode:
         revision=options.revision,
     )  # fmt: skip
     left_behind = modules_left_behind(topology, project, imports) if project else []
-    return LoadedCode(topology, project, fingerprint, tuple(variables), left_behind)
+    check = UploadCheck(topology, project)
+    for warning in check.warn_of_code():
+        output.note(f"warning: {warning}")
+        output.warnings.append(warning)
+    return LoadedCode(topology, project, fingerprint, tuple(variables | check.find_variables()), left_behind)
 
 
 class Deploy:
@@ -221,7 +228,7 @@ class Deploy:
         options = self.options
         output = self.output
         if self.code.project is not None:
-            print_upload_size(self.code.project, output.warn)
+            print_upload_size(self.code.project, output.warn, list_package_files(self.topology.plan).items())
         clock = SystemClock()
         began = clock.now()
 
@@ -260,6 +267,8 @@ class Deploy:
 
     def _report_upload(self, verb: str) -> None:
         self.output.report(f"{verb} {describe_upload(self.code.project)}")
+        for package in Config(self.topology.plan.config)[PACKAGES]:
+            self.output.report(f"{verb} the package {package}")
         print_left_behind(self.code.left_behind, self.output.report)
 
     def _report_starts(self, running: Running, old_spouts: tuple[str, ...] | None, renamed: dict[str, str]) -> None:

@@ -34,11 +34,11 @@ def print_left_behind(modules: Sequence[str], report: Callable[[str], None]) -> 
         report(f"workers will not import {', '.join(modules)}; list any that they need in topology.worker.imports")
 
 
-def print_upload_size(project: Path, report: Callable[[str], None]) -> None:
-    """Report the size of the upload if it is unusually large."""
+def print_upload_size(project: Path, report: Callable[[str], None], files: Collection[tuple[str, Path]] = ()) -> None:
+    """Report the size of the upload, with further `files`, if it is unusually large."""
     from rainband.packaging.project import measure_upload
 
-    size = measure_upload(project)
+    size = measure_upload(project, files)
     if size.total_bytes >= NOTABLE_BYTES:
         report(
             f"uploading {size.total_bytes / 1e6:,.0f} MB from {project} to every worker's host; the largest of "
@@ -48,21 +48,8 @@ def print_upload_size(project: Path, report: Callable[[str], None]) -> None:
 
 
 def environment_warnings(read: Collection[str], supervisors: Sequence[SupervisorSummary]) -> list[str]:
-    """A warning if the workers of some supervisor will lack variables that were `read` on import."""
-    if not read:
-        return []
+    """A warning if the workers of some supervisor will lack variables that the code has `read` here."""
+    from rainband.packaging.upload_check import warn_of_variables
     from rainband.supervisor.processes import environment
-    from rainband.topology.secrets import ENV_PREFIX
 
-    # Supervisors before 0.5.0 do not report their variables, and none reports the names of secrets.
-    by_default = tuple(environment(dict.fromkeys(read, "")))
-    available = [one.worker_env or by_default for one in supervisors if one.alive] or [by_default]
-    missing = {name for names in available for name in read if name not in names and not name.startswith(ENV_PREFIX)}
-    if not missing:
-        return []
-    warning = (
-        f"your code reads environment variables on import that workers will not have: {', '.join(sorted(missing))}. "
-        "Read them inside def topology() and pass the values to your components, or set them for each supervisor "
-        "and start it with --pass-env NAME"
-    )
-    return [warning]
+    return list(warn_of_variables(read, supervisors, by_default=environment(dict.fromkeys(read, ""))))

@@ -13,7 +13,7 @@ from rainband.client.blobs import expect
 from rainband.client.review import Review
 from rainband.client.running import Running
 from rainband.client.savepoints import Adjustments
-from rainband.client.submission import dry_run, submit
+from rainband.client.submission import dry_run, log_upload_warnings, submit
 from rainband.clock import SystemClock
 from rainband.durations import Seconds, in_seconds
 from rainband.errors import TopologyUnreadable
@@ -139,6 +139,7 @@ class Client:
         - `kept_settings`: The settings that are taken over from the running version.
         """
         adjustments = Adjustments(drop_state, rename_state or {}, skip_unloadable)
+        log_upload_warnings(self._rpc, topology)
         return dry_run(self._rpc, topology, replace, start_from, adjustments)
 
     def topology(self, name: str) -> Running:

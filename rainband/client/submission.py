@@ -11,8 +11,8 @@ from pathlib import Path
 from msgspec import structs
 
 from rainband.buckets import local_path, refuse_other_spelling
-from rainband.client.blobs import Control, RetryingControl, is_uploaded, upload
-from rainband.client.deploys import deploy
+from rainband.client.blobs import Control, RetryingControl, expect, is_uploaded, upload
+from rainband.client.deploys import deploy, log
 from rainband.client.previews import check_names, expected_savepoint, fitting_form, review_submit, try_loading
 from rainband.client.review import Review
 from rainband.client.running import check_seconds, sleep
@@ -20,7 +20,8 @@ from rainband.client.savepoints import UNCHANGED, Adjustments, upload_start_save
 from rainband.config.settings import Config
 from rainband.errors import NotCopied, NotUploaded, TopologyExists
 from rainband.records.deploys import CheckLoad, CopyEarly, Submission
-from rainband.records.requests import Done, Request, Response, Submit
+from rainband.records.requests import Done, GetCluster, Request, Response, Submit
+from rainband.records.statistics import ClusterSummary
 from rainband.topology.graph import Topology
 
 SUBMIT_TRIES = 4
@@ -54,11 +55,25 @@ def submit(
     plan, bundle = pack(topology, Path(project) if project is not None else topology.project)
     if submission is not None:
         plan = structs.replace(plan, submission=submission)
+    else:  # the command line has printed them
+        log_upload_warnings(control, topology, project)
     request = Submit(
         topology.name, plan.encode(), active=active, token=secrets.token_hex(16), replace=replace, wait_s=wait_s,
         start_from=savepoint,
     )  # fmt: skip
     return deliver(control, request, plan.bundle, bundle, progress, adjustments, pause)
+
+
+def log_upload_warnings(control: Control, topology: Topology, project: Path | str | None = None) -> None:
+    """Log the code and the environment variables that workers will lack."""
+    from rainband.packaging.bundle import project_of
+    from rainband.packaging.upload_check import UploadCheck, warn_of_variables
+
+    check = UploadCheck(topology, project_of(topology) if project is None else Path(project))
+    variables = check.find_variables()
+    supervisors = expect(control.call(GetCluster()), ClusterSummary).supervisors if variables else ()
+    for warning in (*check.warn_of_code(), *warn_of_variables(variables, supervisors)):
+        log.warning("%s: %s", topology.name, warning)
 
 
 def with_hash_check(topology: Topology) -> Topology:

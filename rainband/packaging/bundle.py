@@ -29,6 +29,7 @@ import msgspec
 from rainband.config.settings import Config
 from rainband.errors import InvalidTopology, UsageError, VersionMismatch
 from rainband.packaging.imports import WORKER_IMPORTS, worker_imports
+from rainband.packaging.packages import PACKAGES, PACKAGES_FOLDER, is_packaged, list_package_files
 from rainband.topology import advice
 from rainband.topology.plan import ComponentPlan, Plan, StreamPlan
 from rainband.topology.streams import DEAD_LETTERS, LATE, with_key_fields
@@ -63,7 +64,7 @@ def build_bundle(topology: Topology, project: Path | None = None) -> bytes:
 
     Raises UsageError if the code is too large or cannot be read.
     """
-    from rainband.packaging.project import ELSEWHERE, import_folders, project_files
+    from rainband.packaging.project import ELSEWHERE
     from rainband.packaging.requirements import list_built_wheels
 
     for name, component in topology.components.items():
@@ -71,13 +72,12 @@ def build_bundle(topology: Topology, project: Path | None = None) -> bytes:
             raise UsageError(f"'{name}': {refusal[0]}", refusal[1])
     root = project if project is not None else project_of(topology)
     entries: dict[str, bytes | Path] = {f"{COMPONENTS}/{d}.pkl": data for d, data in topology.pickles.items()}
+    files, folders = list_code(topology, root)
     if root is not None:
-        files = dict(project_files(root))
-        folders = import_folders(root, files)
         _check_reach(topology, root, folders)
-        entries |= {f"{CODE}/{name}": path for name, path in files.items()}
-        if folders:
-            entries[f"{CODE}/{IMPORT_FOLDERS}"] = os.fsencode("\n".join(folders))
+    entries |= {f"{CODE}/{name}": path for name, path in files.items()}
+    if folders:
+        entries[f"{CODE}/{IMPORT_FOLDERS}"] = os.fsencode("\n".join(folders))
     wheels = list_built_wheels(Config(topology.plan.config)["topology.requirements"])
     entries |= {f"{CODE}/{name}": path for name, path in wheels.items()}
     if topology.script:
@@ -95,9 +95,22 @@ def build_bundle(topology: Topology, project: Path | None = None) -> bytes:
                 continue
             total += len(data)
             if total > BYTES_MAX:
-                raise UsageError(f"the code in {root} exceeds {BYTES_MAX >> 20} MiB", ELSEWHERE)
+                raise UsageError(f"the code in {root or PACKAGES} exceeds {BYTES_MAX >> 20} MiB", ELSEWHERE)
             _add(archive, name, data, executable=isinstance(content, Path) and os.access(content, os.X_OK))
     return buffer.getvalue()
+
+
+def list_code(topology: Topology, project: Path | None) -> tuple[dict[str, Path], list[str]]:
+    """Return the files of `project` and `topology.packages` by their names in the upload, and its import folders."""
+    from rainband.packaging.project import ELSEWHERE, FILES_MAX, import_folders, project_files
+
+    files = dict(project_files(project)) if project else {}
+    folders = import_folders(project, files) if project else []
+    if packaged := list_package_files(topology.plan):
+        folders.append(PACKAGES_FOLDER)
+    if len(files) + len(packaged) > FILES_MAX:
+        raise UsageError(f"with {PACKAGES}, the upload has more than {FILES_MAX:,} files", ELSEWHERE)
+    return files | packaged, folders
 
 
 def _add(archive: zipfile.ZipFile, name: str, data: bytes, *, executable: bool) -> None:
@@ -128,13 +141,15 @@ def project_of(topology: Topology) -> Path | None:
     """
     if topology.project is not None:
         return topology.project
-    kinds = [type(component) for component in topology.parts()]
+    kinds = [kind for kind in map(type, topology.parts()) if not is_packaged(kind.__module__, topology.plan)]
     roots = sorted({root for root in (import_root(kind.__module__) for kind in kinds) if root is not None})
     if not all(root.is_relative_to(roots[0]) for root in roots):
         listed = " and ".join(str(root) for root in roots)
-        raise UsageError(f"the components come from several directories: {listed}", "Put them in one project")
+        fix = f"Put them in one project, or list their packages in {PACKAGES}"
+        raise UsageError(f"the components come from several directories: {listed}", fix)
     if not roots:  # as with streams, whose bolts are rainband's and hold the user's functions
-        roots = [root for module in topology.modules() if module != "__main__" and (root := import_root(module))]
+        modules = [module for module in topology.modules() if not is_packaged(module, topology.plan)]
+        roots = [root for module in modules if module != "__main__" and (root := import_root(module))]
         roots.sort(key=lambda root: root not in (import_root("__main__"), Path.cwd()))
     if not roots and any(hasattr(kind, "__project__") for kind in kinds):  # shell components need their scripts
         return import_root("__main__") or Path.cwd()
@@ -158,7 +173,7 @@ def _check_reach(topology: Topology, root: Path, folders: list[str]) -> None:
     importable = {root.resolve() / folder for folder in (".", *folders)}
     for component in topology.parts():
         kind = type(component)
-        home = import_root(kind.__module__)
+        home = None if is_packaged(kind.__module__, topology.plan) else import_root(kind.__module__)
         if home is not None and kind.__module__.partition(".")[0] in sys.stdlib_module_names:
             raise UsageError(
                 f"{kind.__qualname__} comes from your module {kind.__module__}, but workers would import the "
@@ -168,7 +183,7 @@ def _check_reach(topology: Topology, root: Path, folders: list[str]) -> None:
         if kind.__module__ != "__main__" and home is not None and home not in importable:
             raise UsageError(
                 f"{kind.__qualname__} comes from {home}, but only {root} is uploaded",
-                "Move its module into the project, or install it on every host",
+                f"Move its module into the project, list its package in {PACKAGES}, or install it on every host",
             )
 
 

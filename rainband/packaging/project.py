@@ -41,10 +41,10 @@ class UploadSize:
     largest_bytes: int
 
 
-def measure_upload(root: Path) -> UploadSize:
-    """Add up the files that `project_files` selects. Raises the same errors."""
+def measure_upload(root: Path, packaged: Collection[tuple[str, Path]] = ()) -> UploadSize:
+    """Add up the files that `project_files` selects, and the `packaged` ones. Raises the same errors."""
     sizes: dict[str, int] = {}
-    for name, path in project_files(root):
+    for name, path in (*project_files(root), *packaged):
         with suppress(FileNotFoundError):  # deleted since the directory was listed
             sizes[name] = path.stat().st_size
     largest = max(sizes, key=lambda name: sizes[name], default="")

@@ -1,0 +1,126 @@
+"""`topology.packages`, and the warnings about code and variables that workers will lack."""
+
+import io
+import sys
+import zipfile
+
+import pytest
+
+from rainband import UsageError
+from rainband.packaging import bundle, userfile
+from rainband.packaging.upload_check import UploadCheck
+
+JOB = """import os
+from rainband import Bolt, TopologyBuilder
+from rainband.sources import IterableSpout
+{body}
+class Use(Bolt):
+    def execute(self, tup):
+        {execute}
+
+def topology():
+    {build}
+    builder = TopologyBuilder("fees")
+    builder.set_spout("rows", IterableSpout([1], outputs=["n"]))
+    builder.set_bolt("use", Use()).shuffle_grouping("rows")
+    return builder.create_topology()
+"""
+FILES = {
+    ".git/HEAD": "",
+    ".gitignore": "*.key",
+    ".env": 'export TILL_URL = db\n# TILL_OLD=1\nTILL_KEY="first\nsecret=line"\nc2VjcmV0==\n',
+    "jobs/public.env": "TILL_FEE=3",
+    "src/till/__init__.py": "",
+    "src/till/fees.py": "from .rates import *",
+    "src/till/rates.py": "import till_tax",
+    "src/till/data/fee.txt": "3",
+    "src/till/signing.key": "",
+    "src/till/.env": "",
+    "src/till_tax.py": "",
+    "src/till_space/pay/__init__.py": "",
+    "src/till_space/staff/__init__.py": "",
+}
+
+
+@pytest.fixture
+def load(tmp_path, monkeypatch):
+    def load_job(body="", execute="pass", build="", packages=()):
+        for name, text in (FILES | {"jobs/till_job.py": JOB.format(body=body, execute=execute, build=build)}).items():
+            (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+            (tmp_path / name).write_text(text)
+        monkeypatch.syspath_prepend(tmp_path / "src")
+        return userfile.load_topology("jobs/till_job.py").with_config({"topology.packages": packages})
+
+    monkeypatch.chdir(tmp_path)
+    yield load_job
+    userfile._forget()
+    for name in [name for name in sys.modules if name.startswith("till")]:
+        del sys.modules[name]
+
+
+def check(topology):
+    return UploadCheck(topology, topology.project)
+
+
+def test_named_packages_are_uploaded_without_ignored_files(load):
+    data = bundle.build_bundle(load(packages=["till", "till_tax", "till_space.pay"]))
+    names = {name.partition("code/.rainband-packages/")[2] for name in zipfile.ZipFile(io.BytesIO(data)).namelist()}
+    package = {"till/__init__.py", "till/fees.py", "till/rates.py", "till/data/fee.txt"}
+    assert names == {"", *package, "till_tax.py", "till_space/pay/__init__.py"}
+    assert "till" not in sys.modules
+
+
+@pytest.mark.parametrize("name", ["tilll", "src/till", "till_tax.py", ".till", "json", "rainband", "till.fees"])
+def test_a_name_that_is_no_package_is_refused(load, name):
+    with pytest.raises(UsageError, match=rf"topology.packages: .*{name}"):
+        bundle.build_bundle(load(packages=[name]))
+
+
+def test_packages_count_toward_the_size_limit(load, tmp_path, monkeypatch):
+    topology = load(packages=["till"])
+    (tmp_path / "src/till/model.bin").write_bytes(bytes(100_000))
+    monkeypatch.setattr(bundle, "BYTES_MAX", 100_000)
+    with pytest.raises(UsageError, match="exceeds"):
+        bundle.build_bundle(topology)
+
+
+@pytest.mark.parametrize(
+    ("code", "packages"),
+    [
+        ({"body": "import till.fees"}, ["till", "till_tax"]),
+        ({"execute": "from till import fees"}, ["till", "till_tax"]),
+        ({"execute": "files('till')"}, ["till"]),
+        ({"body": "from till_space import pay", "packages": ["till"]}, ["till", "till_space.pay"]),
+    ],
+)
+def test_the_warning_names_the_setting_that_ends_it(load, code, packages):
+    topology = load(**code)
+    [warning] = check(topology).warn_of_code()
+    assert warning.endswith(f'"topology.packages": {packages}'.replace("'", '"'))
+    assert not list(check(topology.with_config({"topology.packages": packages})).warn_of_code())
+    assert not list(UploadCheck(topology, topology.project.parent).warn_of_code())
+
+
+def test_imports_that_workers_do_not_need_cause_no_warning(load):
+    topology = load("import msgspec, typing\nif typing.TYPE_CHECKING:\n    import till", "import till_absent")
+    assert not list(check(topology).warn_of_code())
+
+
+@pytest.mark.parametrize(
+    ("code", "variables"),
+    [
+        ({"body": "FEE = os.getenv('TILL_FEE'), os.getenv('TILL_UNSET')"}, {"TILL_FEE"}),
+        ({"execute": "os.environ['TILL_FEE']"}, {"TILL_FEE"}),
+        ({"build": "lambda: os.environ.get('TILL_FEE')"}, {"TILL_FEE"}),
+        ({"build": "os.environ.get('TILL_FEE')"}, set()),
+        ({"body": "def fee(): os.getenv('TILL_FEE')", "build": "fee()"}, set()),
+        ({"body": "def fee(): os.getenv('TILL_FEE')", "build": "fee()", "execute": "fee()"}, {"TILL_FEE"}),
+        ({"body": "os.environ['TILL_FEE'] = '4'", "execute": "os.environ['TILL_FEE']"}, set()),
+        ({"execute": "class Settings(BaseSettings, env_prefix='till_'): fee: int"}, {"TILL_FEE"}),
+        ({"execute": "dotenv.load_dotenv()"}, {"TILL_URL", "TILL_KEY"}),
+        ({"execute": "load_dotenv('public.env'); os.getenv('TILL_FEE')"}, set()),
+    ],
+)
+def test_variables_that_workers_would_read(load, monkeypatch, code, variables):
+    monkeypatch.setenv("TILL_FEE", "3")
+    assert check(load(**code)).find_variables() == variables
