@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import os
-import time
 from contextlib import suppress
-from datetime import datetime, tzinfo
+from datetime import datetime
+from typing import Any
 from zoneinfo import ZoneInfo
+
+from rainband.clock import SystemClock
 
 
 class HostTime:
@@ -14,7 +16,7 @@ class HostTime:
 
     def __init__(self) -> None:
         self._setting = os.environ.get("TZ")
-        self._zone: tzinfo | None = datetime.now().astimezone().tzinfo  # a fixed offset, for a zone without a file
+        self._zone = datetime.fromtimestamp(SystemClock().wall()).astimezone().tzinfo  # for a zone without a file
         name = os.environ.get("TZ", "/etc/localtime").removeprefix(":")
         with suppress(OSError, ValueError, KeyError):
             if os.path.isabs(name):
@@ -23,7 +25,6 @@ class HostTime:
             else:
                 self._zone = ZoneInfo(name)
 
-    def __call__(self, at: float | None) -> time.struct_time:
-        if at is None or os.environ.get("TZ") == self._setting:
-            return time.localtime(at)
-        return datetime.fromtimestamp(at, self._zone).timetuple()
+    def __call__(self, at: Any) -> Any:
+        zone = None if os.environ.get("TZ") == self._setting else self._zone
+        return datetime.fromtimestamp(at, zone).timetuple()
