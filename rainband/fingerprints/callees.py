@@ -12,6 +12,7 @@ from typing import Any
 from rainband.fingerprints.classes import is_fixed_module
 from rainband.fingerprints.constants import described, makings_of, variables_of
 from rainband.fingerprints.keys import is_in_library, read_instructions
+from rainband.models import after_validators, field_names
 
 NAMED_LOADS = ("LOAD_GLOBAL", "LOAD_ATTR", "LOAD_METHOD", "LOAD_SUPER_ATTR")
 
@@ -25,6 +26,14 @@ def fingerprint_callees(function: Any) -> dict[str, str]:
         name = callee.__qualname__  # which lambdas share
         digests[name] = hashlib.sha256(ascii([digests.get(name), code, constants]).encode()).hexdigest()[:16]
     return digests
+
+
+def fingerprint_model(model: Any) -> str:
+    """A digest of a model's fields, and of the hooks that may set its other attributes."""
+    hooks = [getattr(model, name, None) for name in ("__post_init__", "__attrs_post_init__", "model_post_init")]
+    hooks = [inspect.unwrap(hook) for hook in hooks + after_validators(model) if hook]
+    digests = [sorted(fingerprint_callees([hook, model]).items()) for hook in hooks]
+    return hashlib.sha256(ascii([field_names(model), digests]).encode()).hexdigest()[:16]
 
 
 def _find_functions(start: Any) -> list[FunctionType]:

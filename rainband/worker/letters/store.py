@@ -35,6 +35,7 @@ class Keeping(NamedTuple):
     wall: Callable[[], float]
     component_of: Mapping[int, str]
     on_dead_letter: Callable[[Letter], None] | None = None
+    version_of: Callable[[str], tuple[str, str]] | None = None
 
 
 class LetterStore:
@@ -87,9 +88,10 @@ class LetterStore:
         assert keeping is not None
         at = keeping.wall()
         letter_id = f"{int(at * 1000):011x}-{keeping.writer}-{self.version:08x}"
-        data = encode_letter(
-            kept_form(letter, letter_id, at, keeping.component, keeping.lateness_s, keeping.bytes_max // 2)
-        )
+        kept = kept_form(letter, letter_id, at, keeping.component, keeping.lateness_s, keeping.bytes_max // 2)
+        if kept.remainder is not None and keeping.version_of is not None:
+            kept.deploy, kept.model = keeping.version_of(letter.source)
+        data = encode_letter(kept)
         self._put(kind, letter_id, data)
         self._unsaved[letter_id] = data
         if letter.reason.startswith(REPLAYED_TOO_LATE):

@@ -1,0 +1,96 @@
+"""Takes a model's instance apart in a spout, so that `rebuilding.py` can make an equal one from its row."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from enum import Enum
+from functools import lru_cache
+from typing import Any
+
+from msgspec import UNSET
+
+from rainband.formats.plain import SCALARS
+from rainband.messaging.remainders import write_header
+from rainband.messaging.values import PLAIN_TYPES, check_value, encode_rows
+from rainband.models import PYDANTIC, family_of, field_names, has_code, other_attributes
+from rainband.state.values import same
+
+
+class RemainderWriter:
+    """Makes the remainders of one model's instances. With `is_input`, their rows have what the model was given."""
+
+    def __init__(self, model: Any, is_input: bool = False) -> None:
+        self.model = model
+        self.name = model.__name__
+        self.is_input = is_input
+        self.is_pydantic = family_of(model) == PYDANTIC
+        self.has_only_fields = self.is_pydantic and not has_code(model) and model.model_config.get("extra") != "allow"
+        self.names = frozenset(field_names(model))
+        self.of_unset = lru_cache(4096)(lambda unset: write_header(self.name, unset))
+
+    def write(self, made: Any, row: Mapping[str, Any] | None = None, has_lost_input: bool = False) -> str | bytes:
+        """Return the remainder of `made`. `row` is needed unless it has exactly the instance's fields."""
+        attributes = other_attributes(made)
+        unset: Any = ()
+        extras = None
+        if self.is_pydantic:
+            unset = self.names - made.__pydantic_fields_set__
+            extras = made.__pydantic_extra__
+            attributes.update(made.__pydantic_private__ or ())
+        values: tuple[Any, ...] = ()
+        carried = left_behind = at_default = fields = values
+        for name, value in attributes.items():
+            kind = value.__class__
+            if kind in PLAIN_TYPES or (_may_be_immutable(kind) and _is_immutable(value) and not check_value(value)):
+                carried += (name,)
+                values += (value,)
+            elif self.is_pydantic and is_private_default(self.model, name, value):
+                at_default += (name,)
+            else:
+                left_behind += (name,)
+        if row is not None:
+            for name in field_names(self.model):
+                if same(value := getattr(made, name, UNSET), row.get(name, UNSET)):
+                    continue
+                if check_value(value) is None:
+                    fields += (name,)
+                    values += (value,)
+                else:
+                    left_behind += (name,)
+        if extras:
+            values += ({name: value for name, value in extras.items() if check_value(value) is None},)
+        header = write_header(
+            self.name, unset, carried, left_behind, at_default, fields, bool(extras), self.is_input, has_lost_input
+        )
+        return header.encode() + b"\0" + encode_rows([values]) if values else header
+
+
+writer_of: Callable[..., RemainderWriter] = lru_cache(256)(RemainderWriter)
+
+
+@lru_cache(1024)
+def _may_be_immutable(kind: Any) -> bool:
+    return kind in SCALARS or issubclass(kind, (tuple, frozenset, Enum))
+
+
+def _is_immutable(value: Any) -> bool:
+    if isinstance(value, (tuple, frozenset)):
+        return SCALARS.issuperset(map(type, value)) or all(map(_is_immutable, value))
+    return _may_be_immutable(value.__class__)
+
+
+def is_private_default(model: Any, name: str, value: Any) -> bool:
+    """Whether a private attribute of a pydantic model is still as pydantic has made it."""
+    default = _private_default(model, name)
+    if type(value) is not type(default):
+        return False
+    is_opaque = type(value).__eq__ is object.__eq__ and not hasattr(value, "__dict__")  # such as a lock
+    return is_opaque or same(value, default)
+
+
+@lru_cache(1024)
+def _private_default(model: Any, name: str) -> Any:
+    declared = getattr(model, "__private_attributes__", {}).get(name)
+    if declared is None or getattr(declared, "default_factory_takes_validated_data", False):
+        return UNSET
+    return declared.default if declared.default_factory is None else declared.default_factory()

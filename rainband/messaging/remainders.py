@@ -1,0 +1,65 @@
+"""The format of a *remainder*: what a model's instance has beyond the values of its row.
+
+It is a `Header` as JSON text. If it has values, it is bytes: that text, a zero byte, and the values as one encoded row.
+None means that no instance has made the row. `formats/remainders.py` writes them, and `formats/rebuilding.py` reads.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from functools import lru_cache
+from typing import Any
+
+import msgspec
+
+from rainband.errors import WireError
+from rainband.messaging.values import decode_rows
+
+CURRENT, DEPLOYED, MODEL_CHANGED = range(3)  # what has happened since the instance was made
+
+
+class Header(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True):
+    """Names the parts of an instance. The values are those of `attributes`, then of `fields`, then a dict of extras."""
+
+    model: str
+    unset: tuple[str, ...] = ()
+    attributes: tuple[str, ...] = ()
+    left_behind: tuple[str, ...] = ()  # the mutable attributes that the model's code has set
+    at_default: tuple[str, ...] = ()  # pydantic's other mutable private attributes
+    fields: tuple[str, ...] = ()  # those that differ from the row
+    has_extras: bool = False
+    is_input: bool = False  # the row has what the model was given, and not what it has made
+    has_lost_input: bool = False  # the model has replaced a value, so a second run may give other attributes
+    age: int = CURRENT
+
+
+@lru_cache(4096)
+def write_header(*parts: Any) -> str:
+    return msgspec.json.encode(Header(*parts)).decode()
+
+
+def read_header(text: str | bytes) -> Header:
+    return msgspec.json.decode(text, type=Header)
+
+
+def mark_outdated(remainder: Any, has_model_changed: bool) -> Any:
+    """Return the remainder of a row that has outlived a deploy."""
+    if remainder is None:
+        return None
+    text, _, data = remainder.partition(b"\0") if type(remainder) is bytes else (remainder, b"", b"")
+    header = read_header(text)
+    age = MODEL_CHANGED if has_model_changed else max(header.age, DEPLOYED)
+    text = msgspec.json.encode(msgspec.structs.replace(header, age=age))
+    return text + b"\0" + data if data else text.decode()
+
+
+def values_by_name(remainder: Any) -> dict[str, Any]:
+    """All values in a remainder, for masks."""
+    if type(remainder) is bytes:
+        text, _, data = remainder.partition(b"\0")
+        header = read_header(text)
+        with suppress(WireError):
+            (values,) = decode_rows(data)
+            extras: dict[str, Any] = values[-1] if header.has_extras else {}
+            return extras | dict(zip(header.attributes + header.fields, values, strict=False))
+    return {}
