@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from rainband.checkpoints.mapping import StateMapping
-    from rainband.topology.plan import ComponentPlan
+    from rainband.topology.plan import ComponentPlan, Plan
 
 CHANGES_ONLY = "changes only"
 PLACES = {
@@ -35,6 +35,16 @@ def read_ahead_warnings(stopping: Iterable[ComponentPlan]) -> list[str]:
         "queue, use a connector, or a Spout whose next_tuple returns after each message"
         for spout in stopping
         if spout.type_name in READING_AHEAD and not spout.seeks
+    ]
+
+
+def extras_warnings(old: Plan, new: Plan) -> list[str]:
+    """Return a warning for each spout whose models begin to keep the keys that they do not declare."""
+    return [
+        f'the model of spout {name} has extra="allow", and its instances now keep their extras, so model_dump() and '
+        'sinks may write more keys than before. To leave them out, set extra="ignore"'
+        for name, spout in new.components.items()
+        if spout.keeps_extras and not (name in old.components and old.components[name].keeps_extras)
     ]
 
 

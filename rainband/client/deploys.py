@@ -19,7 +19,7 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
-from rainband.checkpoints.source_changes import read_ahead_warnings
+from rainband.checkpoints.source_changes import extras_warnings, read_ahead_warnings
 from rainband.client.blobs import Control, expect, is_uploaded
 from rainband.client.kept_settings import with_kept_settings, with_state_changes_of
 from rainband.client.savepoints import POLL_MAX_S, Adjustments, poll_intervals, take_over_state
@@ -60,7 +60,7 @@ def with_fresh_savepoint(attempt: Callable[[], R]) -> R:
 def deploy(control: Control, request: Submit, adjustments: Adjustments, pause: Callable[[float], None]) -> Done:
     """Complete `request` with the state that it starts from, and send it. Raises Refused."""
     if request.replace:
-        _log_read_ahead(control, request)
+        _log_warnings(control, request)
         request = with_kept_settings(control, request)
     elif request.start_from is not None and request.start_from.plan:
         request = with_state_changes_of(Plan.decode(request.start_from.plan), request)
@@ -90,13 +90,13 @@ def _await_load(control: Control, request: CheckLoad | StartSpares, wait: Callab
     return answer
 
 
-def _log_read_ahead(control: Control, request: Submit) -> None:
-    """Warn a program that deploys of the items that it may lose. The command line has printed its review instead."""
-    if Plan.decode(request.plan).submission:
+def _log_warnings(control: Control, request: Submit) -> None:
+    """Warn a program that deploys of lost items and new extras. The command line has printed its review instead."""
+    if (plan := Plan.decode(request.plan)).submission:
         return
     with contextlib.suppress(TopologyNotFound, TopologyUnreadable):
         running = Plan.decode(expect(control.call(GetTopology(request.name)), TopologySummary).plan)
-        for warning in read_ahead_warnings(running.components.values()):
+        for warning in read_ahead_warnings(running.components.values()) + extras_warnings(running, plan):
             logging.getLogger("rainband.topology").warning(warning)
 
 

@@ -84,7 +84,7 @@ def is_private_default(model: Any, name: str, value: Any) -> bool:
     default = _private_default(model, name)
     if type(value) is not type(default):
         return False
-    is_opaque = type(value).__eq__ is object.__eq__ and not hasattr(value, "__dict__")  # such as a lock
+    is_opaque = value.__class__.__eq__ is object.__eq__ and not hasattr(value, "__dict__")  # such as a lock
     return is_opaque or same(value, default)
 
 

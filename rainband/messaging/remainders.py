@@ -6,6 +6,7 @@ None means that no instance has made the row. `formats/remainders.py` writes the
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from contextlib import suppress
 from functools import lru_cache
 from typing import Any
@@ -42,14 +43,15 @@ def read_header(text: str | bytes) -> Header:
     return msgspec.json.decode(text, type=Header)
 
 
-def mark_outdated(remainder: Any, has_model_changed: bool) -> Any:
-    """Return the remainder of a row that has outlived a deploy."""
+def mark_outdated(remainder: Any, has_model_changed: bool, assigned: Collection[str] = ()) -> Any:
+    """Return the remainder of a row that has outlived a deploy, or in which other code has `assigned` fields."""
     if remainder is None:
         return None
     text, _, data = remainder.partition(b"\0") if type(remainder) is bytes else (remainder, b"", b"")
     header = read_header(text)
     age = MODEL_CHANGED if has_model_changed else max(header.age, DEPLOYED)
-    text = msgspec.json.encode(msgspec.structs.replace(header, age=age))
+    unset = tuple([name for name in header.unset if name not in assigned])
+    text = msgspec.json.encode(msgspec.structs.replace(header, age=age, unset=unset))
     return text + b"\0" + data if data else text.decode()
 
 

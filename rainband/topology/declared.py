@@ -64,6 +64,7 @@ class DeclaredComponent:
     keyed_by: tuple[tuple[str, tuple[str, ...], tuple[str, ...], str], ...] = ()
     converts: dict[str, str] | None = None
     has_model_of_stream: bool = False
+    keeps_extras: bool = False
     ordered: bool = True
     exactly_once_reason: str = ""
     lacks_key: bool = False  # a StatefulBolt that a stream feeds without a key, so that it is grouped globally

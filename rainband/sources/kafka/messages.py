@@ -11,9 +11,12 @@ from typing import Any
 from rainband import EventTime
 from rainband.formats import Json
 from rainband.formats.fields import Decoded, attempt
+from rainband.messaging.remainders import mark_outdated
+from rainband.models import with_remainder
 from rainband.sources.contract import Block, SourceContext
 from rainband.sources.deletions import Tombstone
 from rainband.sources.messages import part_or_none, with_parts
+from rainband.state.values import same
 
 PLAIN_JSON = Json()
 
@@ -84,15 +87,26 @@ class Messages:
     def _by_spout(self, message: Any, times: list[float | None]) -> Decoded:
         spout = self.spout
         spout.written_at = time_stamp(message)
+        spout._decoded_row = None
         values = attempt(spout.decode, message)
         if message.value() is None and isinstance(values, Exception | None):
             values = self._tombstone(message)
         if isinstance(values, str | bytes) or not isinstance(values, Sequence | Exception | None):
             values = TypeError(f"decode() returned {values!r:.80}, which is not a list of values")
-        row = with_parts(self.metadata, tuple(values) if isinstance(values, Sequence) else values, message)
+        row = with_parts(self.metadata, self._row_of(values) if isinstance(values, Sequence) else values, message)
         time = attempt(self._time_of, row) if isinstance(row, tuple) and self.calls_event_time else None
         times.append(None if isinstance(time, Exception) else time)
         return time if isinstance(time, Exception) else row
+
+    def _row_of(self, values: Sequence[Any]) -> tuple[Any, ...]:
+        """The row for the result of an overridden `decode`, with the remainder that `super().decode` has made."""
+        decoded = self.spout._decoded_row
+        if decoded is None:
+            return tuple(values)
+        triples = zip(self.context.decoder.fields.names, decoded, values, strict=False)
+        if assigned := [name for name, before, after in triples if not same(before, after)]:
+            return with_remainder(tuple(values), mark_outdated(decoded.remainder, True, assigned))
+        return with_remainder(tuple(values), decoded.remainder)
 
     def _time_of(self, row: tuple[Any, ...]) -> float | None:
         value = None if type(row[0]) is Tombstone else self.spout.event_time(row, "default")

@@ -150,6 +150,8 @@ def shown(kept: KeptLetter, task: int, plan: Plan, masked: Collection[str]) -> S
     except Exception as failure:  # users' classes may raise anything
         error += f" (this code cannot load its values: {describe_error(failure)})"
     else:
+        if letter.remainder is not None:
+            error = Mask(masked).text(error, letter.as_tuple(task), is_own=False)
         if letter.timer is not None:
             fields = plan.components[kept.component].key_fields if kept.component in plan.components else ()
             state = by_name((letter.state or {}).items(), masked)

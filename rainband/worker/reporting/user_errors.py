@@ -95,7 +95,7 @@ class UserErrors:
     def dead_letter(self, task: int, letter: Letter) -> None:
         """Fail the topology, because one of the `failing_tasks` has given up a row."""
         has_row = len(letter.fields) == len(letter.values)
-        self._fail(task, letter.reason, Tuple.of(letter.values, letter.fields) if has_row else None, None)
+        self._fail(task, letter.reason, letter.as_tuple(task) if has_row else None, None)
 
     def _fail(self, task: int, reason: str, tup: Tuple | None, error: BaseException | None) -> None:
         if self.failure:
