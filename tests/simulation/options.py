@@ -40,6 +40,7 @@ class Options:
     `sleeps`: workers without tuples stop their routine timers, as they do in real time.
     `spares`: deploys and rebalances with state wait for spare workers.
     `acks_processed`: their spouts get `ack` only after processing.
+    `broadcasts`: their rows also go into the shared state of a bolt.
     """
 
     seed: int
@@ -79,6 +80,7 @@ class Options:
     at_least_once: bool = False
     awaits: bool = False
     acks_processed: bool = False
+    broadcasts: bool = False
     sleeps: bool = False
     spares: bool = False
     times: int = 1

@@ -31,6 +31,7 @@ from rainband.records.requests import Kill, Request, Submit
 from rainband.worker.worker import Worker
 from simulation.at_least_once import EarlyLoad, EarlyOracle
 from simulation.bounds import Bounds
+from simulation.broadcasts import BroadcastLoad, BroadcastOracle
 from simulation.client import Answer, Caller, Client
 from simulation.dense import little_memory
 from simulation.disks import Disk, SimBlobs
@@ -471,6 +472,8 @@ class World:
 def kind_of_load(options: Options) -> type[Load]:
     if not options.stateful:
         return Load
+    if options.broadcasts:
+        return BroadcastLoad
     if options.acks_processed:
         return ProcessedLoad
     return EarlyLoad if options.at_least_once else StatefulLoad
@@ -495,6 +498,8 @@ class SubmittedTopologies(dict[str, SubmittedTopology]):
 
     def oracle(self, load: Load) -> Oracle:
         world = self.world
+        if isinstance(load, BroadcastLoad):
+            return BroadcastOracle(load, world.options, world.note, world.violations, world.now)
         if isinstance(load, ProcessedLoad):
             return ProcessedOracle(load, world.options, world.note, world.violations, world.now)
         if isinstance(load, StatefulLoad):

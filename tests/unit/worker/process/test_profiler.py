@@ -66,6 +66,14 @@ class AsyncParse(Parse):
         self.look()
 
 
+def test_every_task_of_a_class_that_is_pickled_by_value_is_seen():
+    class Local(Bolt):
+        def execute(self, tup):
+            sample()
+
+    assert [stack[0] for stack in run_bolts(first=Local(), second=Local())] == ["first", "second"]
+
+
 @pytest.mark.parametrize("bolt", [Parse, BlockingParse, AsyncParse])
 def test_a_stack_belongs_to_the_component_that_was_called_and_begins_there(bolt):
     (first, frames), (second, _) = run_bolts(first=bolt(), second=bolt())

@@ -1,0 +1,114 @@
+"""Shared state, waiting broadcasts and their dead letters stay together through deploys."""
+
+import pytest
+
+from kit.appended import ROWS, Appended
+from rainband import LatestBolt, LocalCluster, RetryLater, State, StatefulBolt, TopologyBuilder
+
+pytestmark = pytest.mark.slow
+
+FAULTS = {}  # by task index
+SEEN = {}
+
+
+class Faulty:
+    max_retries = 0
+
+    def prepare(self, context):
+        self.context = context
+
+    def read(self, tup):
+        fault = FAULTS.get(self.context.task_index)
+        if fault == "waits":
+            raise RetryLater(1)
+        if fault == "raises":
+            raise ValueError("a bug")
+        if fault == "rejects":
+            self.context.dead_letter(tup.values, "a bug", fields=tup.fields)
+        return 0 if fault else tup["amount"]
+
+
+class Total(Faulty, StatefulBolt):
+    total = State(0, shared=True)
+
+    def execute(self, tup):
+        if "amount" in tup:
+            self.total += self.read(tup)
+        else:
+            SEEN[self.context.task_index] = self.total
+
+
+class Newest(Faulty, LatestBolt):
+    side = "amounts"
+
+    def execute(self, tup):
+        SEEN[self.context.task_index] = self.read(self.latest)
+
+
+def build(bolt, tasks, on_disk=False):
+    config = {"topology.workers": 2, "topology.spout.wait.ms": 500, "topology.state.memory.mb": 1 if on_disk else None}
+    builder = TopologyBuilder("job", config=config)
+    builder.set_spout("amounts", Appended("amount"))
+    builder.set_spout("probes", Appended("key"))
+    builder.set_bolt("use", bolt(), tasks).all_grouping("amounts").fields_grouping("probes", ["key"])
+    return builder.create_topology()
+
+
+@pytest.fixture
+def cluster():
+    for shared in (ROWS, FAULTS, SEEN):
+        shared.clear()
+    with LocalCluster(virtual_clock=True, raise_errors=False) as cluster:
+        yield cluster
+
+
+def broadcast(cluster, amount, faults):
+    FAULTS.clear()
+    FAULTS.update(faults)
+    ROWS["amounts"].append([amount])
+    cluster.advance(1.5)
+
+
+def probe(cluster):
+    FAULTS.clear()
+    cluster.advance(2)
+    ROWS["probes"].extend([key] for key in range(30))
+    cluster.advance(1)
+    return list(SEEN.values())
+
+
+@pytest.mark.parametrize(("behind", "tasks", "on_disk"), [(0, 2, False), (1, 3, False), (0, 3, True), (1, 2, True)])
+@pytest.mark.parametrize(("bolt", "expected"), [(Total, 11), (Newest, 10)])
+def test_a_waiting_broadcast_is_applied_once(cluster, bolt, expected, behind, tasks, on_disk):
+    cluster.submit(build(bolt, 2, on_disk))
+    broadcast(cluster, 1, {})
+    FAULTS[behind] = "waits"
+    ROWS["probes"].extend([key] for key in range(30))
+    cluster.advance(1)
+    broadcast(cluster, 10, {behind: "waits"})
+    cluster.submit(build(bolt, tasks, on_disk), replace=True, wait_s=0.2)
+    assert probe(cluster) == [expected] * tasks
+
+
+def test_a_deploy_without_waiting_broadcasts_makes_shared_state_equal(cluster):
+    cluster.submit(build(Total, 2))
+    broadcast(cluster, 1, {1: "skips"})
+    assert sorted(probe(cluster)) == [0, 1]
+    cluster.submit(build(Total, 2), replace=True)
+    assert probe(cluster) == [1, 1]
+
+
+@pytest.mark.parametrize("backlog", [{}, {1: "waits"}])
+@pytest.mark.parametrize(
+    ("faults", "sizes"), [({0: "raises"}, [3, 4]), ({1: "raises"}, [3]), ({0: "rejects", 1: "rejects"}, [1])]
+)
+def test_a_replayed_broadcast_is_applied_once(cluster, faults, sizes, backlog):
+    cluster.submit(build(Total, 2))
+    broadcast(cluster, 1, faults)
+    broadcast(cluster, 10, backlog)
+    for tasks in sizes:
+        running = cluster.submit(build(Total, tasks), replace=True, wait_s=0.2)
+        cluster.advance(1)
+    FAULTS.clear()
+    running.replay_dead_letters()
+    assert probe(cluster) == [11] * tasks
