@@ -150,8 +150,25 @@ def needed_files(checkpoint: Checkpoint, plan: Plan, tasks: Collection[int]) -> 
     return {name: Selection(tuple(assignments)) for name, assignments in wanted.items()} | dict.fromkeys(rest)
 
 
+class BroadcastHeirs:
+    """Gives each new task the shared state, waiting broadcasts and dead-lettered broadcasts of the same old task."""
+
+    def __init__(self, mapping: StateMapping) -> None:
+        self.mapping = mapping
+        self.behind: set[str] = set()  # the old bolts in which a broadcast waits
+
+    def find(self, before: str, index: int, name: str) -> Sequence[int]:
+        """Return the tasks of the bolt `name` that continue the task `index` of the old bolt `before`."""
+        old = self.mapping.old.components[before]
+        tasks = self.mapping.new.tasks[name]
+        is_behind = before in self.behind and name == self.mapping.component(before)
+        if any(old.states.values()) and not is_behind:  # this repairs shared state that has diverged
+            return tasks if index == 0 else ()
+        return [tasks[0], *tasks[old.tasks :]] if index == 0 else tasks[index : index + 1]
+
+
 def shared_states(mapping: StateMapping, tasks: Collection[int]) -> Iterator[GroupAssignment]:
-    """The shared states that these new tasks may need: their own, and the first task's. See broadcasts.py."""
+    """The shared states that these new tasks may need: their own, and the first task's."""
     for old in mapping.old.components.values():
         for state in [state for state, is_shared in old.states.items() if is_shared]:
             successors = mapping.new.tasks.get(mapping.state(old.id, state)[0], ())

@@ -19,10 +19,9 @@ from rainband.worker.rate_limits.throttle import Refusals, Throttle
 
 def splits_batch(tups: list[Tuple], error: BaseException) -> bool:
     """Whether it is a network error that would fail a whole batch, which is not yet being searched for a bad row."""
-    if isinstance(error, (FailTuple, FailTopology)) or not is_network(error):
-        return False
     tree = tups[0]._anchor
-    return isinstance(tree, Tree) and not tree.failed and not has_batch_limit(tree)
+    is_whole = isinstance(tree, Tree) and not tree.failed and not has_batch_limit(tree)
+    return is_whole and not isinstance(error, (FailTuple, FailTopology)) and is_network(error)
 
 
 class Callbacks:

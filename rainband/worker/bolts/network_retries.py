@@ -1,21 +1,20 @@
-"""Decides whether a call behind a batch step is repeated after a network error. Pure: the caller passes `now`.
+"""Decides whether a call behind a batch step is repeated after a network error.
 
 Failing its tuple would replay the step's whole batch in ever smaller parts: see failures/suspects.py. So it goes back
-into the task's input, as after a rate limit.
-
-    a call raises                    it gets TRIES in all, and other tuples go before the last two
-    ten calls fail, none succeeds    an outage: the task pauses between tries, which do not count for a minute
+into the task's input, as after a rate limit. In an outage, the task pauses between tries, and they do not count.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from rainband.error_kinds import SERVICE
 from rainband.errors import describe_error
-from rainband.worker.failures.outage import OUTAGE_ROWS
+from rainband.worker.failures.outage import OUTAGE_ROWS, Outages
 from rainband.worker.rate_limits.throttle import REPEATS, Refusals, Throttle
+
+if TYPE_CHECKING:
+    from rainband.worker.bolts.task import BoltTask
 
 TRIES = 5  # before the last one, `Throttle.put_back` has let more than OUTAGE_ROWS other calls go first
 OUTAGE_PAUSE_S = 0.5
@@ -23,12 +22,11 @@ OUTAGE_WAIT_S = 60.0  # ten dead addresses at the end of the input look like an 
 
 
 class NetworkRetries:
-    """The network errors of one task. `on_error` gets those that are retried, each with its tuple."""
+    """The network errors of one task. It reports those that are retried."""
 
-    def __init__(self, on_error: Callable[..., None], on_outage: Callable[[str], None], every_try_counts: bool) -> None:
-        self.on_error = on_error
-        self.on_outage = on_outage
-        self.wait_s = 0.0 if every_try_counts else OUTAGE_WAIT_S
+    def __init__(self, task: BoltTask, outages: Outages) -> None:
+        self.task = task
+        self.outages = outages
         self.failed_calls: list[int] = []  # the numbers of the newest first tries that have failed
         self.waits_until = 0.0
         self.reason = ""
@@ -44,19 +42,17 @@ class NetworkRetries:
         if refusals.count == 1:
             self.failed_calls = sorted([*self.failed_calls, number])[-OUTAGE_ROWS:]
         if self.is_out(throttle):
-            if not was_out:
-                self.waits_until = now + min(self.wait_s, throttle.patience_s)
+            if not was_out and throttle.patience_s and not self.outages.every_try_counts:
+                self.waits_until = now + min(OUTAGE_WAIT_S, throttle.patience_s)
+                self.outages.on_outage(self.task.task, f"'{self.task.emitter.component}': {self.reason}")
             if now >= self.waits_until:
                 return False
-            if not was_out:
-                self.on_outage(self.reason)
             if refusals.is_suspect:
                 refusals.count = REPEATS + 1
                 throttle.delay_until(now + OUTAGE_PAUSE_S)
-        if refusals.count >= TRIES:
-            return False
-        self.on_error(error, refusals.tups[0])
-        return True
+        if refusals.count < TRIES:
+            self.task.report_error(error, refusals.tups[0])
+        return refusals.count < TRIES
 
     def report(self, throttle: Throttle, queued: int, now: float) -> dict[str, Any]:
         """Return its fields of a TaskCount."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
-from rainband.checkpoints.broadcasts import BroadcastHeirs
+from rainband.checkpoints.assignments import BroadcastHeirs
 from rainband.checkpoints.files import LETTERS, SavedRows
 from rainband.checkpoints.mapping import StateMapping
 from rainband.errors import Refused
@@ -55,10 +55,7 @@ def is_broadcast(kept: KeptLetter, plan: Plan) -> bool:
 
 
 class LetterRedistribution:
-    """Gives the letters of a savepoint to the tasks that can replay them.
-
-    Those of broadcasts are copied or dropped with their task's shared state. No deploy drops any other letter.
-    """
+    """Gives the letters of a savepoint to the tasks that can replay them. Only those of broadcasts may be dropped."""
 
     def __init__(self, mapping: StateMapping, task_of_key: Callable[[str, object], int], heirs: BroadcastHeirs) -> None:
         self.mapping = mapping

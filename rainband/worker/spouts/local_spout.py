@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
+import inspect
 from collections.abc import Callable
+from functools import wraps
 from typing import Any
 
 from rainband.checkpoints.files import SPOUT
@@ -12,7 +15,6 @@ from rainband.metrics.summary import LAG
 from rainband.topology.context import TopologyContext
 from rainband.topology.position_log import resolve_position
 from rainband.worker.flow.task_runner import NEVER
-from rainband.worker.spouts.activation import Activation
 from rainband.worker.spouts.feeding import SpoutFeed, without_notes
 from rainband.worker.spouts.replay import ReplayingSpout
 from rainband.worker.spouts.task import SpoutTask
@@ -39,18 +41,30 @@ class LocalSpout(LocalTask):
         self.saved: tuple[object, bool] | None = None
         self.is_live: bool = getattr(instance, "_is_live", False)  # it has no backlog, and may never be idle
         self.first_row_at: float | None = None
-        self.activation = Activation()
+        self.is_activated = False  # its instance has had `activate`, and no `deactivate` since
+        self.activation_lock = asyncio.Lock()
+        self.activate_error = ""
         self.emits_at_error = 0
 
+    def switch_activation(self) -> Callable[[], object]:
+        """Return `activate` and `deactivate` in turn. If they are async, each waits for the previous one."""
+        self.is_activated = not self.is_activated
+        self.activate_error = ""
+        callback: Callable[[], Any] = self.instance.activate if self.is_activated else self.instance.deactivate
+
+        async def call_in_turn() -> object:
+            async with self.activation_lock:
+                return await callback()
+
+        return wraps(callback)(call_in_turn) if inspect.iscoroutinefunction(callback) else callback
+
     def note_activate_error(self, error: BaseException) -> None:
-        self.activation.set_error(describe_error(error).partition("\n")[0])
+        self.activate_error = describe_error(error).partition("\n")[0]
         self.emits_at_error = int(self.runner.emitter.begun)
 
     def check_activate_error(self) -> str:
         """Return the error of the last `activate`, unless the spout has emitted or finished since."""
-        if self.runner.emitter.begun != self.emits_at_error or self.exhausted:
-            self.activation.set_error("")
-        return self.activation.error
+        return self.activate_error if self.runner.emitter.begun == self.emits_at_error and not self.exhausted else ""
 
     @property
     def reliable(self) -> ReplayingSpout | None:
@@ -227,8 +241,9 @@ class LocalSpout(LocalTask):
 
     def take_over(self, survivor: LocalSpout, restoring: Restoring) -> None:
         """Continue a spout of the previous generation that cannot seek."""
-        survivor.check_activate_error()
-        self.activation = survivor.activation
+        self.is_activated = survivor.is_activated
+        self.activation_lock = survivor.activation_lock
+        self.activate_error = survivor.check_activate_error()
         self.runner.take_over(survivor.runner, restoring.number, restoring.now)
         if survivor.feed is not None:
             survivor.feed.attach(self.runner, self.context)
