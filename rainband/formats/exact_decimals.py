@@ -18,6 +18,7 @@ there. A dict has the places of its parts: by plain name, by position, or under 
 
 
 def find_in_type(kind: Any, is_raw: bool, seen: dict[Any, Any]) -> Places:
+    """Return the places in a type. `is_raw`: a validator gets the value. `seen` has those of each model."""
     origin, arguments = get_origin(kind), get_args(kind)
     if kind is Decimal:
         return [is_raw]
@@ -40,6 +41,7 @@ def find_in_type(kind: Any, is_raw: bool, seen: dict[Any, Any]) -> Places:
 
 
 def find_in_fields(fields: Fields, is_raw: bool, seen: dict[Any, Any]) -> dict[Any, Places]:
+    """Return the places in a record, by key."""
     parts: dict[Any, Places] = {}
     declared = getattr(fields.model, "model_fields", {})
     for position, field in enumerate(fields.read):

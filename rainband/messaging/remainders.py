@@ -34,13 +34,8 @@ class Header(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True):
     age: int = CURRENT
 
 
-@lru_cache(4096)
-def write_header(*parts: Any) -> str:
-    return msgspec.json.encode(Header(*parts)).decode()
-
-
-def read_header(text: str | bytes) -> Header:
-    return msgspec.json.decode(text, type=Header)
+read_header = msgspec.json.Decoder(Header).decode
+write_header = lru_cache(4096)(lambda *parts: msgspec.json.encode(Header(*parts)).decode())
 
 
 def mark_outdated(remainder: Any, has_model_changed: bool, assigned: Collection[str] = ()) -> Any:
