@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from rainband import ListState, LocalCluster, MapState, State, StatefulBolt, TopologyBuilder
+from rainband import ListState, LocalCluster, MapState, State, StatefulBolt, TopologyBuilder, drive_topology
 from rainband.checkpoints.database_tables import DatabaseTable
 from rainband.sources import PushSource
 from rainband.state.collections import MapTable
@@ -266,3 +266,16 @@ def test_the_start_of_a_new_time_to_live_is_saved(saved):
     assert table.rows.size == 1
     table.expire(120.0)
     assert table.rows.size == 0
+
+
+def test_a_query_shows_no_expired_state_after_a_restart():
+    digest = Digest(ttl_s=60)
+    digest.lateness_s = 0
+    builder = TopologyBuilder("job")
+    builder.set_spout("rows", PushSource(outputs=["key", "action", "at"], event_time="at"))
+    builder.set_bolt("digest", digest).fields_grouping("rows", ["key"])
+    with drive_topology(builder.create_topology()) as job:
+        job.send("rows", ["ann", "add", 1000], ["ben", "add", 1090])
+        job.kill_worker("digest")
+        assert job.state("digest", "ann") == {}
+        assert job.state("digest", "ben") == {"count": 1, "items": [1], "entries": {1: True}}
