@@ -15,7 +15,7 @@ import numpy as np
 from rainband.sql.database import Connection, empty
 from rainband.sql.plan import HASH, INPUT, WEIGHED, WEIGHT, Columns
 from rainband.sql.running.statements import Statement
-from rainband.sql.running.tables import Arrow, combined, from_bytes, to_bytes
+from rainband.sql.running.tables import Arrow, combined, filtered, from_bytes, to_bytes
 from rainband.sql.weights import netted, scan
 
 PAGE_BYTES, DISK_PAGE_BYTES = 4 << 20, 32 << 10
@@ -23,6 +23,7 @@ SMALL_ROWS = 256  # a run of so few is always merged with the next batch
 CANCEL_ROWS = 64  # fewer are not worth a call of DuckDB
 STEP_ROWS = 100_000  # larger merges go step by step, or the worker would pause
 MERGE_EFFORT = 8  # how many rows they may move for each one that is added
+LAST_HASH = np.uint64(np.iinfo(np.uint64).max)
 
 RESTING, SOURCE, TARGET = range(3)  # the role of a run in such a merge
 NUMBER, ROWS, FIRST, LAST = range(4)  # what the index of a run has for each page
@@ -142,12 +143,34 @@ class Store:
         self._save([])
         return self._table(pages)
 
+    def take_next(self, count: int) -> Arrow:
+        """Remove and return about `count` rows of the current bucket. Each call takes the next range of hashes."""
+        cursor = f"{self.name} cursor"
+        first = np.uint64(int.from_bytes(self.records.read(cursor)))
+        runs = self._runs()
+        ahead = sorted([(page[LAST], page[ROWS]) for run in runs for page in run.pages if page[LAST] >= first])
+        reach = int(np.cumsum([rows for _, rows in ahead]).searchsorted(count))
+        last = ahead[reach][0] if reach < len(ahead) - 1 else LAST_HASH
+        self.records.write(cursor, b"" if last == LAST_HASH else (int(last) + 1).to_bytes(8))
+        taken = []
+        for place, (role, pages) in enumerate(runs):
+            start = pages[:, LAST].searchsorted(first)
+            stop = pages[:, FIRST].searchsorted(last, "right")
+            table = self._table(self._remove(pages[start:stop]))
+            hashes = table[HASH].to_numpy()
+            is_taken = (first <= hashes) & (hashes <= last)
+            taken.append(filtered(table, is_taken))
+            rest = self._put(filtered(table, ~is_taken), runs)
+            runs[place] = Run(role, np.concatenate([pages[:start], rest, pages[stop:]]))
+        self._save(runs)
+        return self._table(taken)
+
     def _merge_step(self, runs: list[Run]) -> list[Run]:
         """Move the lowest hashes from the sources to the target. A reader adds up all runs, so it sees no change."""
         sources = [run for run in runs if run.role == SOURCE]
         reaches = [run.pages[:, ROWS].cumsum().searchsorted(STEP_ROWS // len(sources)) for run in sources]
         ends = [run.pages[at, LAST] for run, at in zip(sources, reaches, strict=True) if at < len(run.pages)]
-        limit, moved = min(ends, default=np.iinfo(np.uint64).max), []
+        limit, moved = min(ends, default=LAST_HASH), []
         for place, run in enumerate(runs):
             if run.role == SOURCE and (count := int((run.pages[:, FIRST] <= np.uint64(limit)).sum())):
                 table = self._table(self._remove(run.pages[:count]))

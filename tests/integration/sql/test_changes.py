@@ -394,11 +394,14 @@ WAITING = [
     WINDOW w AS (PARTITION BY k ORDER BY t, id)""",
     "SELECT id, sum(v) OVER (ORDER BY t RANGE INTERVAL 2 SECOND + INTERVAL 3 SECOND PRECEDING) FROM a",
     "SELECT a.id, b.t FROM a ASOF LEFT JOIN b USING (tags, t)",
+    """SELECT id, sum(v) OVER (w RANGE INTERVAL 1 SECOND PRECEDING), count(*) OVER (w RANGE INTERVAL 5 SECOND PRECEDING)
+    FROM a WINDOW w AS (PARTITION BY k ORDER BY t)""",
 ]
 
 
 @pytest.mark.parametrize("query", WAITING, ids=range(len(WAITING)))
-def test_results_that_only_append(tmp_path, cluster, query):
+def test_results_that_only_append(tmp_path, cluster, monkeypatch, query):
+    monkeypatch.setattr("rainband.sql.running.keep.SWEEP_AFTER_ROWS", 0)
     dice = Random(3)
     rows = {name: random_rows(dice, 40) for name in "ab"}
     script = "".join([table(tmp_path, name, [], follow=True, idle_s=10) for name in rows])

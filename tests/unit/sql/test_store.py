@@ -26,7 +26,8 @@ class OneBucket(dict):
 
 
 @pytest.mark.slow
-def test_a_store_has_the_sum_of_its_changes_also_in_the_middle_of_a_merge(monkeypatch):
+@pytest.mark.parametrize("sweeps", [False, True])
+def test_a_store_has_the_sum_of_its_changes_also_in_the_middle_of_a_merge(monkeypatch, sweeps):
     monkeypatch.setattr(store, "STEP_ROWS", 300)
     monkeypatch.setattr(store, "MERGE_EFFORT", 3)
     dice, truth, records = np.random.default_rng(1), Counter(), OneBucket()
@@ -37,13 +38,29 @@ def test_a_store_has_the_sum_of_its_changes_also_in_the_middle_of_a_merge(monkey
         truth.update(dict(zip(numbers.tolist(), weights, strict=True)))
         kept.add(pa.table({"n": numbers, HASH: (numbers % 40).astype(np.uint64), WEIGHT: weights}))
         merging += any(run.role for run in kept._runs())
+        if sweeps:
+            taken = kept.take_next(100)
+            assert not len(kept.get(np.unique(taken[HASH].to_numpy())))
+            kept.add(taken)
         found = Counter()
         for row in kept.get(np.arange(0, 40, 7, dtype=np.uint64)).to_pylist():
             found[row["n"]] += row[WEIGHT]
         assert found == Counter({number: weight for number, weight in truth.items() if number % 40 % 7 == 0})
     assert merging
     assert len(kept.clear()) < 3 * truth.total()
-    assert not any(records.values())
+    assert not any(data for record, data in records.items() if record != "rows cursor")
+
+
+def test_sweeps_take_a_few_rows_at_a_time_and_reach_all():
+    kept = store.Store(OneBucket(), "rows", connect(), {"n": "BIGINT"}, page_bytes=1000)
+    kept.add(pa.table({"n": range(1000), HASH: np.arange(1000, dtype=np.uint64) << np.uint64(54), WEIGHT: [1] * 1000}))
+    visits = Counter()
+    for _ in range(22):
+        taken = kept.take_next(100)
+        assert len(taken) < 200
+        visits.update(taken["n"].to_pylist())
+        kept.add(taken)
+    assert min(visits[number] for number in range(1000)) >= 2
 
 
 def test_equal_keys_have_one_hash_wherever_they_stand():

@@ -157,6 +157,10 @@ TOTALS = "SELECT id, sum(cents::INT) AS cents FROM {} GROUP BY id, window_start"
 QUERIES = {
     "hop": query(TOTALS.format("HOP(orders, placed, INTERVAL 2 SECOND, INTERVAL 4 SECOND)")),
     "session": query(TOTALS.format("SESSION(orders, placed, INTERVAL 1 SECOND)")),
+    "frame": query(
+        "SELECT id, sum(cents::INT) OVER (PARTITION BY id ORDER BY placed RANGE INTERVAL 1 SECOND PRECEDING) AS cents "
+        "FROM orders"
+    ),
     "join": query(
         "SELECT a.id, b.cents::INT AS cents FROM orders a LEFT JOIN orders b "
         "ON a.id = b.id AND b.placed BETWEEN a.placed AND a.placed + INTERVAL 2 SECOND"
@@ -192,7 +196,7 @@ def measure(engine, topology_id):
             owners = [task.time, task.time.expiry, task.retry_queue, state.scope, state.call, state.operator]
             for name, part in state.parts.items():
                 sizes[component, name] += part.rows.size
-                if name == "pieces":  # SQL packs its rows into a fixed number of keys
+                if name in ("pieces", "data"):  # SQL packs its rows into a fixed number of keys
                     sizes[component, "bytes"] += sum(len(pickle.dumps(row.value)) for row in part.rows.by_key.values())
                 owners += [part, part.rows, getattr(part, "queue", None)]
             values = [getattr(owner, name, None) for owner in owners for name in dir(owner) if name not in SKIPPED]
@@ -205,6 +209,8 @@ def measure(engine, topology_id):
 @pytest.mark.parametrize("job", JOBS)
 def test_state_reaches_a_plateau(monkeypatch, job, config):
     steps, event_time, rounds = JOBS[job]
+    if job == "sql":
+        monkeypatch.setattr("rainband.sql.running.keep.SWEEP_AFTER_ROWS", 0)
     narrow, wide = [build(steps, event_time, config, tasks) for tasks in (1, 2)]
     peaks = Counter()
     with LocalCluster(virtual_clock=True, check_values=False) as cluster:
