@@ -22,8 +22,8 @@ from rainband.checkpoints.parts import stored_records
 from rainband.fingerprints.classes import is_fixed_module
 from rainband.records.checkpoints import Checkpoint
 from rainband.state import pickles
+from rainband.state.edits import is_edited
 from rainband.state.keys import PIECES, TIMER_PARTS
-from rainband.state.list_edits import is_edited
 
 MAKERS = ("member", "flags", "build", "blank", "fill")
 

@@ -91,6 +91,8 @@ def cure_for(bolt: Any, table: ValueTable) -> str:
         collection = "MapState" if issubclass(kind, dict) else "ListState"
         alternative = ", or an InPlaceState" if allows_in_place else ""
         return f"Make it a {collection}, which copies only the items that a call uses{alternative}."
+    if issubclass(kind, set):
+        return "Make its members the keys of a MapState, which copies only the entries that a call uses."
     if allows_in_place:
         return "Make it an InPlaceState, which is copied only once per checkpoint."
     return "Move its items to a MapState or a ListState, which copy only the items that a call uses."

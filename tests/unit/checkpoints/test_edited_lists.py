@@ -1,6 +1,5 @@
 """Checkpoints save only the edits of long lists, and a restore gives the lists as they were at the snapshot."""
 
-import contextlib
 import pickle
 import weakref
 from random import Random
@@ -8,69 +7,29 @@ from random import Random
 import pytest
 
 from kit.placed import LONG
+from kit.saved_tables import SavedTable
 from rainband import Tuple
 from rainband.checkpoints import file_chain
-from rainband.checkpoints.edited_lists import rebuild_lists
+from rainband.checkpoints.edited_rows import rebuild_rows
 from rainband.checkpoints.file_chain import FileChain
 from rainband.checkpoints.files import SalvagedRows
 from rainband.checkpoints.losses import rest_of
-from rainband.checkpoints.parts import part_records
 from rainband.checkpoints.pieces import DamagedFile
-from rainband.checkpoints.snapshot import Snapshot, rows_at_once
-from rainband.records.checkpoints import EDITS_FORMAT, CheckpointPart
+from rainband.checkpoints.snapshot import rows_at_once
 from rainband.state.collections import ListTable
 from rainband.state.drafts import Draft, ListDrafts
-from rainband.state.fingerprints import StoredClasses
 from rainband.state.list_editor import ListEditor
 from rainband.state.list_edits import AFTER_ALL, Edited
 from rainband.state.tables import FOREVER, Call
 
 
-class Lists:
-    """One table of lists, its chain and its files."""
-
+class Lists(SavedTable):
     def __init__(self, maxlen=None, ttl_s=FOREVER):
-        self.call = Call("bolt")
-        self.table = ListTable("items", self.call, maxlen, ttl_s, shared=False)
-        self.table.save_edits()
+        super().__init__(ListTable("items", Call("bolt"), maxlen, ttl_s, shared=False))
         self.editor = ListEditor(self.table)
-        self.chain = FileChain("worker-", 0, None)
-        self.files = {}
-
-    @contextlib.contextmanager
-    def of(self, key, time=0.0):
-        self.call.begin(key, time)
-        yield self.table.read(None)
-        self.call.commit()
 
     def current(self):
         return {key: list(self.table.rows.get(key)) for key in self.table.rows.keys()}
-
-    def begin(self):
-        number = self.chain.number + 1
-        snapshot = Snapshot(number, self.chain.begin(number), 0.0, 0.0, StoredClasses().reducers)
-        snapshot.save_table(1, "items", self.table.rows)
-        return self.chain.steps(snapshot)
-
-    def confirm(self):
-        self.table.rows.confirm()
-        self.chain.confirm()
-
-    def checkpoint(self):
-        """Returns the number of bytes that were written."""
-        pieces = dict(filter(None, self.begin()))
-        self.files.update(pieces)
-        self.confirm()
-        return sum(map(len, pieces.values()))
-
-    def records(self, skipped=(), names=None):
-        names = tuple(names or self.chain.files)
-        part = CheckpointPart(1, 0, (1,), names, format=EDITS_FORMAT, newest_from=len(names) - 1)
-        return list(part_records(part, self.files.__getitem__, skipped))
-
-    def restored(self):
-        newest = {row[0]: row for _, _, rows in self.records() for row in rows}
-        return {key: row[1] for key, row in newest.items() if len(row) > 1}
 
 
 def filled(count=5000, make_item="item {:20}".format, **options):
@@ -142,18 +101,8 @@ def test_a_restore_gives_the_lists_of_the_snapshot(seed, monkeypatch):
 
     for _ in range(150):
         make_calls()
-        expected, steps = lists.current(), lists.begin()
-        make_calls()
-        if dice.random() < 0.05:
-            continue
-        for step in steps:
-            make_calls()
-            lists.files.update([step] if step else [])
-            if dice.random() < 0.05:
-                if dice.random() < 0.2:
-                    lists.chain.fail()
-                break
-        else:
+        expected = lists.current()
+        if lists.write_unreliably(dice, make_calls):
             assert lists.restored() == expected
             make_calls()
             if dice.random() < 0.8:
@@ -282,12 +231,12 @@ def test_a_restore_frees_a_list_as_soon_as_it_is_replaced(successor):
         yield 1, "items", [successor]
         assert old_item() is None
 
-    assert len(list(rebuild_lists(records(), allows_gaps=False))) >= 2
+    assert len(list(rebuild_rows(records(), allows_gaps=False))) >= 2
 
 
 def test_keys_that_new_code_makes_equal_do_not_look_like_damage():
     records = [edited("same", 1, 0, ["a"]), edited("same", 2, 0, ["b"]), edited("same", 1, 1, ["c"])]
-    assert [key for key, _ in list(rebuild_lists(records, allows_gaps=False))[-1][2]] == ["same"]
+    assert [key for key, _ in list(rebuild_rows(records, allows_gaps=False))[-1][2]] == ["same"]
 
 
 def test_edits_do_not_make_the_state_look_small():

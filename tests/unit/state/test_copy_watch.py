@@ -48,6 +48,7 @@ def finding(bolt, work_s=0.0, idle_s=0.0, clock=lambda: Model.now):
         (Keep(Model()), "Make it an InPlaceState"),
         (Keep([Model()]), "Make it a ListState"),
         (Keep({1: Model()}), "Make it a MapState"),
+        (Keep({Model()}), "Make its members the keys of a MapState"),
         (Keep(Model(), shared=True), "Move its items to a MapState"),
         (MapWithState(max, None, None), "Pass in_place=True"),
     ],
