@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterator
 from enum import Enum
 
@@ -10,13 +11,19 @@ from rainband.models import field_names
 from rainband.records.checkpoints import Checkpoint
 from rainband.state.fingerprints import changed_classes, class_named
 from rainband.state.pickles import own_hooks
+from rainband.topology.job_files import rename_class
 from rainband.topology.plan import Plan
+
+
+def find_renames(checkpoint: Checkpoint, plan: Plan) -> dict[str, str]:
+    """The modules that have another name in `plan`, by their name in the checkpoint."""
+    return plan.find_renames(Plan.decode(checkpoint.plan).job_names) if checkpoint.plan else {}
 
 
 def changes_in(checkpoint: Checkpoint, plan: Plan) -> Iterator[type | None]:
     """The stored classes that the code in this process has changed. None stands for one that is gone or unknown."""
     for part in checkpoint.parts if has_other_code(checkpoint, plan) else ():
-        yield from [None] if part.classes is None else changed_classes(part.classes)
+        yield from [None] if part.classes is None or find_renames(checkpoint, plan) else changed_classes(part.classes)
 
 
 def keeps_stored_rows(checkpoint: Checkpoint, plan: Plan) -> bool:
@@ -38,11 +45,23 @@ def is_key_class(kind: type) -> bool:
     return issubclass(kind, Enum) or kind.__hash__ not in (None, object.__hash__)
 
 
-def notices_of_renamed_fields(checkpoint: Checkpoint) -> Iterator[str]:
+def notices_of_double_imports(plan: Plan) -> Iterator[str]:
+    """A text for each of the job's files that this process has also loaded under another name."""
+    for module, file in (plan.job_files or {}).items():
+        for name in file.names:
+            if name in sys.modules and sys.modules[name] is not sys.modules.get(module):
+                yield (
+                    f"the job's file is loaded twice, as {module} and as {name}, so stored values of its classes may "
+                    "not equal new ones. Start the job in the way that wrote its state, and import it by one name"
+                )
+
+
+def notices_of_renamed_fields(checkpoint: Checkpoint, plan: Plan) -> Iterator[str]:
     """A text for each class that has lost and gained fields without converting them. It may have renamed one."""
     classes = {name: stored for part in checkpoint.parts for name, stored in (part.classes or {}).items()}
+    renames = find_renames(checkpoint, plan)
     for name, stored in classes.items():
-        if (kind := class_named(name)) is not None and not own_hooks(kind):
+        if (kind := class_named(rename_class(name, renames))) is not None and not own_hooks(kind):
             lost = ", ".join([field for field in stored.fields if field not in field_names(kind)])
             gained = ", ".join([field for field in field_names(kind) if field not in stored.fields])
             if lost and gained:

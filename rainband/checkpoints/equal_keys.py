@@ -24,6 +24,7 @@ from rainband.records.checkpoints import Checkpoint
 from rainband.state import pickles
 from rainband.state.edits import is_edited
 from rainband.state.keys import PIECES, TIMER_PARTS
+from rainband.state.renaming import make_loads
 
 MAKERS = ("member", "flags", "build", "blank", "fill")
 
@@ -91,8 +92,9 @@ def check_keys(
     has_class_keys = any(part.has_class_keys for part in savepoint.parts)
     keys, read = EqualKeys(has_class_keys), lru_cache(1)(read)
     skipped = () if has_class_keys else checked  # the two keys may be in different files
+    loads = make_loads(mapping.new.find_renames(mapping.old.job_names))
     for part in savepoint.parts:
-        both = stored_records(part, read, skipped), stored_records(part, read, skipped, loads_as_stored)
+        both = stored_records(part, read, skipped, loads), stored_records(part, read, skipped, loads_as_stored)
         for loaded, stored in zip(*both, strict=True):
             name, table = mapping.old.component_of[loaded[0]], loaded[1]
             state = table.removeprefix(PIECES)

@@ -157,7 +157,7 @@ def salvaged(decode: Callable[[Loads], SavedRows], loads: Loads) -> SavedRows:
     try:
         return decode(loads)
     except Exception:
-        salvage = Salvage()
+        salvage = Salvage(getattr(loads, "renames", None))
     task, table, rows = decode(salvage.loads)
     return task, table, SalvagedRows(rows, salvage)
 

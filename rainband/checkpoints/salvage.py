@@ -9,7 +9,7 @@ from __future__ import annotations
 import contextlib
 import io
 import pickle
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any, Final, NoReturn
 
 from rainband.state.pickles import PROTOCOL, ClassChanged, fill
@@ -33,9 +33,11 @@ class Gap:
 
 
 class Loader(pickle._Unpickler):
+    renames: Mapping[str, str]
+
     def find_class(self, module: str, name: str) -> Any:
         try:
-            return super().find_class(module, name)
+            return super().find_class(self.renames.get(module, module), name)
         except (ImportError, AttributeError):
             raise ClassChanged(f"{module}.{name} cannot be imported") from None
 
@@ -43,13 +45,15 @@ class Loader(pickle._Unpickler):
 class Salvage:
     """`loads` returns a value with its gaps. `error_in` then tells which of its parts can be used."""
 
-    def __init__(self) -> None:
+    def __init__(self, renames: Mapping[str, str] | None = None) -> None:
+        self.renames = renames or {}
         self.spoilt: dict[int, tuple[object, Exception]] = {}  # by id, with the object, so that no other gets its id
 
     def loads(self, data: bytes) -> Any:
         loader, known = Loader(io.BytesIO(data)), Loader.dispatch
         tolerant = {code[0]: leaving_gaps(known[code[0]], count, self) for code, count in OPERANDS.items()}
         vars(loader)["dispatch"] = known | tolerant
+        loader.renames = self.renames
         return loader.load()
 
     def error_in(self, value: object) -> Exception | None:

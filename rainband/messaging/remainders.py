@@ -6,7 +6,7 @@ None means that no instance has made the row. `formats/remainders.py` writes the
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from functools import lru_cache
 from typing import Any
@@ -14,7 +14,8 @@ from typing import Any
 import msgspec
 
 from rainband.errors import WireError
-from rainband.messaging.values import decode_rows
+from rainband.messaging.values import DICT, FROZENSET, RECORD, RECORD_COLUMN, SET, TUPLE, decode_rows
+from rainband.topology.job_files import rename_class
 
 CURRENT, DEPLOYED, MODEL_CHANGED = range(3)  # what has happened since the instance was made
 
@@ -48,6 +49,23 @@ def mark_outdated(remainder: Any, has_model_changed: bool, assigned: Collection[
     unset = tuple([name for name in header.unset if name not in assigned])
     text = msgspec.json.encode(msgspec.structs.replace(header, age=age, unset=unset))
     return text + b"\0" + data if data else text.decode()
+
+
+def rename_modules(remainder: Any, renames: Mapping[str, str]) -> Any:
+    """Return the remainder for a job whose modules now have other names."""
+    if not renames or type(remainder) is not bytes:
+        return remainder
+
+    def rename(code: int, data: memoryview) -> msgspec.msgpack.Ext:
+        if code not in (RECORD, RECORD_COLUMN, TUPLE, SET, FROZENSET, DICT):
+            return msgspec.msgpack.Ext(code, bytes(data))
+        parts = msgspec.msgpack.decode(data, ext_hook=rename)
+        if code in (RECORD, RECORD_COLUMN):
+            parts[0] = rename_class(parts[0], renames)
+        return msgspec.msgpack.Ext(code, msgspec.msgpack.encode(parts))
+
+    text, _, data = remainder.partition(b"\0")
+    return text + b"\0" + msgspec.msgpack.encode(msgspec.msgpack.decode(data, ext_hook=rename))
 
 
 def values_by_name(remainder: Any) -> dict[str, Any]:

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from rainband.records.outline import Outline
+from rainband.topology.job_files import JobFile
 from rainband.topology.plan import StreamPlan
 
 
@@ -92,3 +93,4 @@ class Declaration:
     script: str = ""
     outline: Outline | None = None
     earlier_forms: tuple[EarlierForm, ...] = ()
+    job_files: dict[str, JobFile] | None = None

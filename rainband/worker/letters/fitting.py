@@ -98,7 +98,7 @@ class LetterRedistribution:
         tasks = plan.tasks[name]
         if len(tasks) > 1 and plan.components[name].inputs and kept.late_by_s is None and not kept.consumer:
             with contextlib.suppress(Exception):  # then its replay fails too, and says why
-                letter = kept.opened()
+                letter = kept.opened(plan)
                 source, fields = input_for(letter, plan, name)
                 if letter.timer is not None:
                     return self.task_of_key(name, letter.timer[0])

@@ -36,6 +36,7 @@ class Keeping(NamedTuple):
     component_of: Mapping[int, str]
     on_dead_letter: Callable[[Letter], None] | None = None
     version_of: Callable[[str], tuple[str, str]] | None = None
+    job_names: Mapping[str, str] = {}
 
 
 class LetterStore:
@@ -91,6 +92,9 @@ class LetterStore:
         kept = kept_form(letter, letter_id, at, keeping.component, keeping.lateness_s, keeping.bytes_max // 2)
         if kept.remainder is not None and keeping.version_of is not None:
             kept.deploy, kept.model = keeping.version_of(letter.source)
+        for module, full_name in keeping.job_names.items():
+            if module.encode() in kept.content or type(kept.remainder) is bytes:
+                kept.job_names[module] = full_name
         data = encode_letter(kept)
         self._put(kind, letter_id, data)
         self._unsaved[letter_id] = data

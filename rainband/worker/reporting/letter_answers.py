@@ -146,7 +146,7 @@ def shown(kept: KeptLetter, task: int, plan: Plan, masked: Collection[str]) -> S
     values: dict[str, Any] = {}
     state, error, fields = None, kept.reason, kept.fields
     try:
-        letter = kept.opened()
+        letter = kept.opened(plan)
     except Exception as failure:  # users' classes may raise anything
         error += f" (this code cannot load its values: {describe_error(failure)})"
     else:
