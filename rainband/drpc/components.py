@@ -12,6 +12,7 @@ import msgspec
 from rainband import Bolt, FailTuple, Spout, TopologyContext, Tuple
 from rainband.drpc.link import ServerLinks
 from rainband.errors import EmitRefused, UsageError
+from rainband.state.input_copies import InputCopier
 
 BEGIN, FINISH, DROP = "begin", "finish-", "drop"
 REQUEST_ID = re.compile(r"\d+-[0-9a-f]{16}-\d+")
@@ -131,7 +132,7 @@ class RunBatches(PerRequest):
         return batch
 
     def add(self, batch: BatchBolt, tup: Tuple) -> None:
-        batch.execute(tup)
+        batch.execute(InputCopier(self.context).copy(tup))
 
     def end(self, request_id: str, batch: BatchBolt) -> None:
         batch.finish_batch()

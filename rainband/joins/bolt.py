@@ -26,10 +26,7 @@ class JoinBolt(StatefulBolt, operator=JoinOperator):
     _rights = ListState[tuple[Tuple, bool]]()
 
     def match(self, left: Tuple, right: Tuple, /) -> None:
-        """Called once for each pair of a `left` and a `right` tuple. Emits get the later of their event times.
-
-        Both tuples are read-only, because checkpoints do not save changes inside them.
-        """
+        """Called once for each pair of a `left` and a `right` tuple. Emits get the later of their event times."""
         raise NotImplementedError(f"{type(self).__name__} must define match(self, left, right)")
 
     if TYPE_CHECKING:

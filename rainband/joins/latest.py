@@ -13,6 +13,7 @@ from typing import Any
 
 from rainband import InPlaceState, ListState, MapState, Operator, State, StatefulBolt, Tuple, UsageError
 from rainband.error_kinds import outage_kind_of
+from rainband.state.input_copies import InputCopier
 
 
 class LatestOperator(Operator):
@@ -40,7 +41,7 @@ class LatestOperator(Operator):
             self.offer(tup)
         else:
             self.show()
-            self.bolt.execute(tup)
+            self.bolt.execute(self._copier.copy(tup))
 
     def is_side(self, tup: Tuple) -> bool:
         return (tup.component, tup.stream) in self.sides
@@ -64,7 +65,7 @@ class LatestOperator(Operator):
     def load(self, version: int, kept: Any) -> str:
         """Returns why it has failed, or ''."""
         try:
-            self.loaded[version] = self.bolt.load(kept)
+            self.loaded[version] = self.bolt.load(self.side_copier.copy_stored(kept))
         except Exception as error:
             self.scope.context.report_error(error)
             self.outage_kind = outage_kind_of(error)
@@ -76,6 +77,10 @@ class LatestOperator(Operator):
         text = f"load failed with {refusal}" if refusal else None
         context.report_degraded(f"it keeps the old version, because {text}" if text and has_value else None)
         context.report_outage(None if has_value else text, kind=self.outage_kind)
+
+    @cached_property
+    def side_copier(self) -> InputCopier:
+        return InputCopier(self.scope.context)
 
     @cached_property
     def reads_files(self) -> bool:
@@ -106,6 +111,7 @@ class LatestOperator(Operator):
             why = f", because load failed with {self.bolt._refusal}" if self.bolt._refusal else ""
             raise UsageError(f"the input of the shared value has ended without one{why}", "Give it at least one row")
         self.bolt.latest = self.loaded[version]
+        self.side_copier.watch(self.bolt.latest, "the value of a side input")
 
 
 class LatestBolt(StatefulBolt, operator=LatestOperator):

@@ -11,6 +11,7 @@ from typing import Any
 from rainband import ListState, Operator, Scope, State, StatefulBolt, Tuple
 from rainband.joins.key_types import LOOKUP_SIDES, KeyTypes, bare
 from rainband.joins.operator import has_none
+from rainband.state.input_copies import InputCopier
 
 NO_TRUNCATE = "this bolt cannot empty its table, so the old rows stay. Deploy it again with --drop-state"
 NO_KEY = "this deletion lacks the key of the join, so the old row stays. Group the table by its primary key"
@@ -36,6 +37,10 @@ class TableJoin(StatefulBolt):
     def _key_types(self) -> KeyTypes:
         return KeyTypes(self._task_context, LOOKUP_SIDES)
 
+    @cached_property
+    def _row_copier(self) -> InputCopier:
+        return InputCopier(self._task_context)
+
     def _is_element(self, tup: Tuple) -> bool:
         source = tup.component, tup.stream
         return self.table != source and (self.table, "default") != source
@@ -48,7 +53,7 @@ class TableJoin(StatefulBolt):
         if not self._key_types.have_met:
             self._key_types.note(is_element, bare(self.key))
         if is_element:
-            self.match(tup, self.row)
+            self.match(tup, self._row_copier.copy_table_row(self.row))
         elif self._is_deletion(tup):
             if self.key == (None,) and self.row is None:
                 self._cannot_follow(tup, NO_KEY)
@@ -142,7 +147,7 @@ class AsofOperator(Operator):
             self.scope.callback = "match"
         else:
             self.bolt._row_at = tup.time
-        self.bolt.execute(tup)
+        self.bolt.execute(self._copier.copy_stored(tup))
 
     def take_next(self) -> Tuple:
         first, *following = self.waiting.read()[:2]
@@ -159,7 +164,7 @@ class AsofOperator(Operator):
 
     def replay(self, at: float, name: Any, state: dict[str, Any]) -> None:
         if self.bolt._is_element(state["tup"]):
-            self.bolt.match(state["tup"], state["row"])
+            self.bolt.match(self._copier.copy(state["tup"]), state["row"])
         else:
             self.receive(state["tup"])
 

@@ -148,7 +148,7 @@ class PatternOperator(Operator):
         match = self.matcher.match_of(attempt, self.key())
         match.end = end
         self.scope.callback = "match"
-        self.bolt.match(match)
+        self.bolt.match(self._copier.copy_stored(match))
 
     def on_timer(self, at: float, name: Any) -> None:
         attempt = self.remove_due(at)

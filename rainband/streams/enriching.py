@@ -65,4 +65,4 @@ class EnrichSteps(Steps, EnrichBolt):
         return list(map(self.chain.read, tups)), list(map(itemgetter(self.on), tups))
 
     def _give(self, key: Any, element: Any, row: Any) -> None:
-        self.chain.push(tuple.__new__(Joined, (key, element, row)))  # twice as fast as its own constructor
+        self.chain.push_with_row(key, element, row)

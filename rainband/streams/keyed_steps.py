@@ -53,7 +53,7 @@ class KeyedSteps(Steps, StatefulBolt, operator=ByKeyOperator):
         """The values of a replayed tuple that was dead-lettered before the step had this key. Raises Refused."""
         if self.key_function is None:
             raise Refused("the rows lack the step's new key", "Replay them with the earlier version")
-        key = self.key_function(self.chain.read(tup))
+        key = self.key_function(self.chain.copier.copy(self.chain.read(tup)))
         parts = dict(zip(key_fields, key if len(key_fields) > 1 else [key], strict=True))
         return tuple([parts.get(name, value) for name, value in zip(tup.fields, tup.values, strict=True)])
 

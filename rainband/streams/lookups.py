@@ -213,7 +213,7 @@ class TableSteps(PlainSteps):
         if self.key_field in tup.fields:
             self.found.append(tup[self.key_field])
         else:
-            self.finding.take(tup)
+            self.finding.take(self.chain.copier.copy(tup))
         return [key for key in self.found if key is not None]
 
 

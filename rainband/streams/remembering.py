@@ -8,11 +8,14 @@ from dataclasses import replace
 from typing import Any
 
 from rainband import RetryLater, TopologyContext, Tuple
+from rainband.state.input_copies import InputCopier, copy_input
+from rainband.state.values import same
 from rainband.streams.program import Node
 from rainband.tables.answers import KeptAnswers
 from rainband.topology.call_timeouts import await_within
 
 TUPLES_MAX = 4096
+PASS_ELEMENT_ON = ("filter", "branch", "key_by")
 
 
 async def awaited(result: Awaitable[Any] | Any, timeout_s: float | None = None) -> Any:
@@ -27,6 +30,18 @@ async def awaited(result: Awaitable[Any] | Any, timeout_s: float | None = None) 
 def whole(result: Any) -> Any:
     """A generator can be read only once."""
     return list(result) if isinstance(result, Iterator) else result
+
+
+class EarlierCall:
+    """The element and the result that a call has passed on, with a copy in case a later step modifies them."""
+
+    def __init__(self, method: str, element: Any, result: Any, copier: InputCopier) -> None:
+        self.outcome = (element if method in PASS_ELEMENT_ON else None, result)
+        self.copy = copier.copy(self.outcome)
+
+    def restore(self) -> Any:
+        """Return the pair as the call left it: as the same objects, unless they have changed since."""
+        return self.outcome if same(self.outcome, self.copy) else copy_input(self.copy)
 
 
 class EarlierResults:
@@ -67,16 +82,24 @@ class EarlierResults:
         """The node and those after it, with functions whose results are recorded."""
         if not isinstance(node, Node):
             return node
-        function = node.function
+        function, copier = node.function, InputCopier(self.context)
 
         def call(element: Any) -> Any:
             if self.at == len(self.results):
                 result = function(element)
-                self.results.append(whole(result) if node.method == "flat_map" else result)
+                result = whole(result) if node.method == "flat_map" else result
+                self.results.append(EarlierCall(node.method, element, result, copier))
+            else:
+                result = self.results[self.at].restore()[1]
             self.at += 1
-            return self.results[self.at - 1]
+            return result
 
-        return replace(node, function=function and call, after=list(map(self.wrapped, node.after)))
+        def restore_element(element: Any) -> Any:
+            """A filter that is not called again may have modified its element."""
+            return element if self.at == len(self.results) else self.results[self.at].restore()[0]
+
+        node = replace(node, function=function and call, after=list(map(self.wrapped, node.after)))
+        return Node("map", node.label, restore_element, [node]) if function and node.method in PASS_ELEMENT_ON else node
 
 
 class Kept:

@@ -151,7 +151,7 @@ class SideSteps(BatchResults, LatestBolt, operator=SideOperator):
         return self.function(argument, self.latest)
 
     def _element_of(self, tup: Tuple) -> Any:
-        return self.chain.read(tup)
+        return self.chain.read_shared(tup)
 
     def load(self, tup: Any) -> Any:
         return tup if self.loader is None else self.loader(tup)

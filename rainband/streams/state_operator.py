@@ -41,11 +41,11 @@ class StateOperator(Operator):
         bolt = self.bolt
         chain: Chain = bolt.chain
         pair = next_state(self.function, self.start, bolt.state, chain.read(tup))
-        bolt.state = pair[0]
-        chain.push(pair[1])
+        bolt.state = chain.detach_state(pair[0], pair[1])
+        chain.pass_on(pair[1])
 
 
 class InPlaceOperator(StateOperator):
     def receive(self, tup: Tuple) -> None:
         chain: Chain = self.bolt.chain
-        chain.push(self.bolt.state.apply(chain.read(tup)))
+        chain.pass_on(self.bolt.state.apply(chain.read_shared(tup)))  # `apply` copies both

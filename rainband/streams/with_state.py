@@ -56,8 +56,9 @@ class AsyncMapWithState(AsyncSteps, MapWithState, operator=AsyncByKeyOperator):
         except Exception as error:
             note_function(error, self.function, "map_with_state")
             raise
-        self.state, result = checked_pair(returned)
-        self.chain.push(result)
+        state, result = checked_pair(returned)
+        self.state = self.chain.detach_state(state, result)
+        self.chain.pass_on(result)
 
 
 def stateful_bolt(f: Any, start: Any, ttl_s: float | None, in_place: bool, options: Mapping[str, Any]) -> MapWithState:

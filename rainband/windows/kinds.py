@@ -26,7 +26,7 @@ Span = tuple[float, float]
 class Window:
     """A window that has closed or fired early, covering the event times from `start` to `end`.
 
-    `tuples` is read-only, sorted by time, and empty if the bolt defines `execute`. `zone` is the time zone of `day`.
+    `tuples` is sorted by time, and empty if the bolt defines `execute`. `zone` is the time zone of `day`.
     """
 
     __slots__ = ("_zone", "end", "start", "tuples")
@@ -323,6 +323,13 @@ class Last:
         _positive("Last", "every", self.every)
         if self.count % 1 or self.every % 1:
             raise InvalidTopology(f"{self!r} has a fraction", "Write whole numbers of tuples")
+
+
+def has_overlap(kind: object) -> bool:
+    """Whether windows of this kind are known to share tuples."""
+    if isinstance(kind, Last):
+        return kind.every < kind.count
+    return kind.every_s < kind.size_s if isinstance(kind, Sliding) else bool(getattr(kind, "overlaps", False))
 
 
 def before(end: float) -> float:

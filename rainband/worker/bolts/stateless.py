@@ -10,6 +10,9 @@ from mypy_extensions import i64
 
 from rainband.acker.tree import Tree, anchor_of_all
 from rainband.errors import FailTuple, describe_error
+from rainband.state.hash_tables import is_flat_row
+from rainband.state.input_copies import CopyingCall
+from rainband.state.values import SCALAR_TYPES
 from rainband.topology.prefetching import prefetch
 from rainband.topology.tuples import Tuple
 from rainband.worker.bolts.input_queue import TAKEN
@@ -110,6 +113,7 @@ class PlainProcessor(Processor):
         gate = self.task.gate
         emitter = self.emitter
         execute = self.callbacks.execute
+        bare = execute.callback if isinstance(execute, CopyingCall) else execute
         empty_trees = self.task.run_queue.empty_trees
         emitter.active = True
         # Any call may shut the gate, because its emits may fill a target.
@@ -129,7 +133,7 @@ class PlainProcessor(Processor):
             if anchor is None:
                 emitter.anchor = None
                 try:
-                    result = execute(tup)
+                    result = bare(tup) if bare is execute or is_flat_row(tup._values, SCALAR_TYPES) else execute(tup)
                     if result is not None:
                         check_returned(emitter.component, "execute", result)
                 except BaseException as error:
@@ -138,7 +142,7 @@ class PlainProcessor(Processor):
                 assert isinstance(anchor, Tree)
                 emitter.anchor = anchor
                 try:
-                    result = execute(tup)
+                    result = bare(tup) if bare is execute or is_flat_row(tup._values, SCALAR_TYPES) else execute(tup)
                     if result is not None:
                         check_returned(emitter.component, "execute", result)
                     # The same as RunQueue.release, without a call per tuple.
@@ -166,6 +170,7 @@ class ManualProcessor(Processor):
 
     def process(self, limit: i64) -> i64:
         task, queue, execute = self.task, self.input, self.callbacks.execute
+        bare = execute.callback if isinstance(execute, CopyingCall) else execute
         batch = queue.batch
         start = queue.position
         position = start
@@ -185,7 +190,7 @@ class ManualProcessor(Processor):
             position += 1
             queue.position = position
             try:
-                result = execute(tup)
+                result = bare(tup) if bare is execute or is_flat_row(tup._values, SCALAR_TYPES) else execute(tup)
                 if result is not None:
                     check_returned(emitter.component, "execute", result)
             except BaseException as error:

@@ -41,6 +41,7 @@ class UntilAckRunner:
         results: CallResults,
         instruments: Instruments | None,
         timeout_s: float,
+        execute: Callable[[Any], object],
     ) -> None:
         self.name = f"until-ack-{emitter.task}"
         self.component = emitter.component
@@ -49,7 +50,7 @@ class UntilAckRunner:
         self.open: dict[Tuple, OffLoopCall] = {}
         self.oldest_since = 0.0  # the others may only be waiting behind the oldest, so their time does not run yet
         batch = getattr(bolt, "execute_batch", None)
-        self.execute: Callable[[Tuple], object] = bolt.execute if batch is None else lambda tup: batch([tup])
+        self.execute: Callable[[Tuple], object] = execute if batch is None else lambda tup: execute([tup])
         if instruments is not None:
             self.execute = instruments.wrap_execute(emitter.component, emitter.task, self.execute)
         OffLoopEmitter(emitter, "", holds_back=True).bind(bolt, instruments)
