@@ -12,11 +12,19 @@ from functools import cached_property
 from itertools import chain, islice
 from typing import Any, NamedTuple
 
+import msgspec
+
 MANY_LINES = 100_000
 BETWEEN_VALUES = re.compile(rb"[\s,\[\]\x1e\x1a]*")
 ESCAPED_QUOTES = re.compile(rb'(?:""[^"]*){1,1000}')  # each repetition takes memory
 QUOTE_CONTEXT = 5  # bytes of a closing quote and the longest delimiter
-JSON_TOKEN = re.compile(rb'\\.|["{}\n]', re.DOTALL)
+JSON_TOKEN = re.compile(rb'\\["\\]|["{}\n]')
+NOT_TOKENS = bytes(set(range(256)).difference(b'"{}\n'))
+CLOSED_TEXT = re.compile(rb'"[^"\n]*["\n]')
+NEXT_ITEM = re.compile(rb",\s*\{[^:]{0,64}")  # up to the end of its first key
+PARSED_MAX = 1 << 20  # bytes, whose values may take 25 times as much memory
+STRIDE_MIN, STRIDE_MAX = 256, 1 << 16
+parse_raw = msgspec.json.Decoder(msgspec.Raw).decode
 
 
 class Split(NamedTuple):
@@ -150,14 +158,17 @@ class JsonSplitter(LineSplitter):
         return _cut(data, islice(self._spans(data, final), limit))
 
     def _spans(self, data: bytes, final: bool) -> Iterator[tuple[int, int]]:
-        text, scan = data.decode("latin-1"), json.JSONDecoder().raw_decode  # one character for each byte
-        end = 0
+        scan = json.JSONDecoder().raw_decode
+        text = ""  # a window of the data from `base` on, with one character for each byte
+        base = end = 0
         while (gap := BETWEEN_VALUES.match(data, end)) and (start := gap.end()) < len(data):
+            if not text or start - base > PARSED_MAX // 2:
+                base, text = start, data[start : start + PARSED_MAX].decode("latin-1")
             try:
-                end = scan(text, start)[1]
+                end = base + scan(text, start - base)[1]
             except (ValueError, RecursionError):
-                end = _Braces().end(data, start) if text[start] == "{" else _line_end(data, start, final)
-            if not final and (end < 0 or (end == len(data) and text[start] != "{")):
+                end = _Braces().end(data, start) if text[start - base] == "{" else _line_end(data, start, final)
+            if not final and (end < 0 or (end == len(data) and text[start - base] != "{")):
                 return
             end = len(data) if end < 0 else end
             yield start, end
@@ -175,7 +186,43 @@ class _Braces:
         self.escaping = False  # the last piece ended with a backslash
 
     def end(self, data: bytes, start: int) -> int:
-        at, self.escaping = start + self.escaping, False
+        stride = STRIDE_MIN
+        while start < len(data):
+            if self.depth and not (self.in_text or self.escaping):
+                start = _pass_items(data, start)
+            next_item = NEXT_ITEM.search(data, start + stride, start + stride + stride // 4)
+            stop = next_item.start() if next_item else start + stride
+            if self.depth and self._pass_over(data[start + self.escaping : stop]):
+                start, stride = stop, min(2 * stride, STRIDE_MAX)
+            elif stride > STRIDE_MIN:
+                stride = STRIDE_MIN
+            elif (end := self._find_end(data[start:stop])) >= 0:
+                return start + end
+            else:
+                start = stop
+        return -1
+
+    def _pass_over(self, piece: bytes) -> bool:
+        """Count the braces of a piece in bulk. Returns False, and changes nothing, if the object may end in it."""
+        if b"\\" in piece:
+            piece = piece.replace(b"\\\\", b"__").replace(b'\\"', b"__")
+        tokens = (b'"' if self.in_text else b"") + piece.translate(None, NOT_TOKENS)
+        closed = tokens.rstrip(b'"')
+        if 2 * closed.count(b'""') == closed.count(b'"'):  # no text has a brace
+            tokens = closed.translate(None, b'"') + tokens[len(closed) :]
+        braces, open_quote, _ = CLOSED_TEXT.sub(b"", tokens.replace(b'""', b"")).partition(b'"')
+        braces = braces.translate(None, b"\n")
+        while b"{}" in braces:
+            braces = braces.replace(b"{}", b"")
+        if braces.count(b"}") >= self.depth:
+            return False
+        self.depth += braces.count(b"{") - braces.count(b"}")
+        self.in_text = bool(open_quote)
+        self.escaping = piece.endswith(b"\\")
+        return True
+
+    def _find_end(self, data: bytes) -> int:
+        at, self.escaping = int(self.escaping), False
         for token in JSON_TOKEN.finditer(data, at):
             at = token.end()
             if token[0] in b'"\n':  # no text has a line break, so a missing quote harms only its own line
@@ -196,6 +243,17 @@ def json_splitter(head: bytes) -> LineSplitter:
     is_whole = [line.startswith(b"{") and _Braces().end(line, 0) == len(line) for line in lines]
     opens_array = lines[0].lstrip().startswith(b"[") and not lines[0].endswith(b"]")
     return LineSplitter() if any(is_whole) and not opens_array and not lines[0].endswith(b"},") else JsonSplitter()
+
+
+def _pass_items(data: bytes, start: int) -> int:
+    """Pass the objects of an array that begin alike, from a comma at `start`. If they parse, their braces balance."""
+    while (item := NEXT_ITEM.match(data, start)) and (stop := data.rfind(item[0], start + 1, start + STRIDE_MAX)) > 0:
+        try:
+            parse_raw(b"[0%b]" % data[start:stop])
+        except (msgspec.DecodeError, RecursionError):
+            break
+        start = stop
+    return start
 
 
 def _quoted_end(data: bytes, start: int) -> int:
