@@ -6,9 +6,11 @@ capture source without a snapshot has CHANGES_ONLY. It is "" if the spout has no
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
+from urllib.parse import quote, unquote
 
 if TYPE_CHECKING:
     from rainband.checkpoints.mapping import StateMapping
@@ -25,6 +27,8 @@ PLACES = {
 EXACT_RESTART = "deploy with --drop-state '*', and set owns_table on the sinks or empty their tables"
 SNAPSHOT_HARM = "rows that were deleted since it last ran may stay in a mirror, and totals may count rows twice"
 NEW_SNAPSHOT = f"the spout starts with a new snapshot, so {SNAPSHOT_HARM}. For exact results, {EXACT_RESTART}"
+EACH = "each"  # the entry of a spout's layout with the path of `Json(each=)`
+ITEM_MARK = "<each {}>"
 READING_AHEAD = ("rainband.sources.iterables:IterableSpout", "rainband.streams.iterables:ElementSpout")
 
 
@@ -82,6 +86,18 @@ def field_notices(spout: str, before: Sequence[str], now: Sequence[str]) -> Iter
             f"NULL there until they change. To read them again from a snapshot, {EXACT_RESTART}. With only "
             f"--drop-state {spout}, {SNAPSHOT_HARM}"
         )
+
+
+def make_item_mark(path: str) -> str:
+    """Return the text that marks a position inside a document. Nimbus can find it without decoding the position."""
+    return ITEM_MARK.format(quote(path))
+
+
+def find_each_changes(spout: str, position: object, path: str) -> Iterator[tuple[str, str]]:
+    """Yield the problem and its fix if `position` counts the items of another array than the one at `path`."""
+    for before in set(map(unquote, re.findall(ITEM_MARK.format(r"([\w%./~-]+)"), repr(position)))) - {path}:
+        fix = f"Keep that option until the file has been read, or read all files again with --drop-state {spout}"
+        yield f"the spout '{spout}' is inside a document that it reads with each={before!r}", fix
 
 
 def snapshot_notices(spout: str, mapping: StateMapping) -> Iterator[str]:

@@ -41,6 +41,8 @@ SHARED = {
 }
 OF_FORMATS = {
     "times": Option("Timestamp format", "`iso` for text, or `ms` for milliseconds since 1970."),
+    "each": Option("Array of rows", "For reading: a path such as `data.events`, or `$` for the message itself."),
+    "envelope": Option("Envelope fields", "The keys beside that array to add to each row."),
     "registry": Option("Schema registry URL"),
     "registry_secret": Option("Schema registry secret", "The name of a secret that contains `USER:PASSWORD`."),
     "registry_tls": Option("Schema registry TLS files", SHARED["tls"].help),

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from typing import Any, ClassVar
 
 from rainband import UsageError
 from rainband.connections.addresses import tls_files
 from rainband.error_kinds import with_reason
+from rainband.formats.items import ItemSplitter
 
 
 class Format:
@@ -29,6 +30,9 @@ class Json(Format):
 
     `times` is "iso" for RFC 3339, or "ms" for milliseconds since 1970. `registry` is the URL of a schema registry, and
     `schema` is the JSON Schema that a sink registers there. `secret` and `tls` work as for `Avro`.
+
+    With `each`, a source reads a row from each item of the array at that path: "events", "data.events", or "$" for the
+    message itself. `envelope` lists keys of the message to add to each item, or maps their new names to paths.
     """
 
     suffix = ".jsonl"
@@ -37,10 +41,16 @@ class Json(Format):
     schema: str | Mapping[str, Any] | None = None
     secret: str = field(default="", repr=False)
     tls: Mapping[str, str] | None = field(default=None, repr=False, hash=False)
+    each: str = field(default="", repr=False)
+    envelope: Sequence[str] | Mapping[str, str] = field(default=(), repr=False, hash=False)
 
     def __post_init__(self) -> None:
         _check_tls(self)
         self._check_choice("times", "iso", "ms")
+        if self.each or self.envelope:
+            if uses_registry(self):
+                raise UsageError("Json: each does not work with a schema registry", "Leave out one of them")
+            object.__setattr__(self, "_item_splitter", ItemSplitter(self.each or "$", self.envelope or ()))
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -8,7 +8,8 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable, Iterator, Sequence
-from functools import cached_property
+from contextlib import suppress
+from functools import cached_property, reduce
 from itertools import chain, islice
 from typing import Any, NamedTuple
 
@@ -22,8 +23,10 @@ JSON_TOKEN = re.compile(rb'\\["\\]|["{}\n]')
 NOT_TOKENS = bytes(set(range(256)).difference(b'"{}\n'))
 CLOSED_TEXT = re.compile(rb'"[^"\n]*["\n]')
 NEXT_ITEM = re.compile(rb",\s*\{[^:]{0,64}")  # up to the end of its first key
+MASKS = [(b"NaN", b"111"), (b"Infinity", b"11111111"), (b"\\ud", b"\\u0"), (b"\\uD", b"\\u0")]  # for msgspec
 PARSED_MAX = 1 << 20  # bytes, whose values may take 25 times as much memory
 STRIDE_MIN, STRIDE_MAX = 256, 1 << 16
+parse_array = msgspec.json.Decoder(list[msgspec.Raw]).decode
 parse_raw = msgspec.json.Decoder(msgspec.Raw).decode
 
 
@@ -177,6 +180,51 @@ class JsonSplitter(LineSplitter):
         return self.skipped.end(data, 0)
 
 
+class DocumentSplitter(JsonSplitter):
+    """Finds the documents that have items under `keys`. It builds no values, because they may be large.
+
+    A broken one ends with its closing brace, or else before the next line that begins a document.
+    """
+
+    def __init__(self, keys: Sequence[str]) -> None:
+        super().__init__()
+        self.next_document = re.compile(rb'\n[{\[](?:\r?\n|.*?"%b)' % re.escape("".join(keys[:1]).encode()))
+
+    def split(self, data: bytes, limit: int, final: bool) -> Split:
+        if data.startswith(b"{") and (lines := LineSplitter().split(data, limit, False)).records:
+            with suppress(msgspec.DecodeError, RecursionError):
+                if all(line.startswith(b"{") and parse_raw(line) for line in lines.records):
+                    return lines
+        return super().split(data, limit, final)
+
+    def _spans(self, data: bytes, final: bool) -> Iterator[tuple[int, int]]:
+        view = memoryview(reduce(lambda text, pair: text.replace(*pair) if pair[0][0] in text else text, MASKS, data))
+        end = 0
+        for item in parse_array(b"[0%b]" % data[: _pass_items(data[: 2 * PARSED_MAX], 0)])[1:]:  # the rest of an array
+            start = data.find(item, end + 1)
+            end = start + len(item)
+            yield start, end
+        while (gap := BETWEEN_VALUES.match(data, end)) and (start := gap.end()) < len(data):
+            try:
+                parse_raw(view[start:])
+                end = len(data) if data.startswith(b"{", start) else _line_end(data, start, final)
+            except (msgspec.DecodeError, RecursionError) as error:
+                problem, _, offset = str(error).partition(" (byte ")  # msgspec tells the offset in no other way
+                end = start + int(offset[:-1]) - 1 if offset else len(data) if "truncated" in problem else start
+                if not problem.endswith("trailing characters"):
+                    may_be_cut = not final and len(data) - end < 16 and b"\n" not in data[end:]
+                    end = -1 if may_be_cut else self._end_of_broken(data, start, final)
+            if end < 0:
+                return
+            yield start, end
+
+    def _end_of_broken(self, data: bytes, start: int, final: bool) -> int:
+        following = self.next_document.search(data, start)
+        stop = following.start() + 1 if following else len(data)
+        end = _Braces().end(data[:stop], start) if data.startswith(b"{", start) else _line_end(data, start, final)
+        return stop if end < 0 and (following or final) else end
+
+
 class _Braces:
     """Finds the end of a JSON object by its braces alone, also of a broken one, and over several pieces."""
 
@@ -235,8 +283,10 @@ class _Braces:
         return -1
 
 
-def json_splitter(head: bytes) -> LineSplitter:
-    """The splitter for a JSON file that begins so."""
+def json_splitter(head: bytes, keys: Sequence[str] | None = None) -> LineSplitter:
+    """The splitter for a JSON file that begins so. `keys` are those of `Json(each=)`."""
+    if keys is not None:
+        return DocumentSplitter(keys)
     lines = [line.rstrip() for line in head.split(b"\n", 20)[:20] if line.strip()]
     if not lines:
         return LineSplitter()

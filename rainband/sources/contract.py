@@ -183,6 +183,7 @@ class Source:
     context: SourceContext
     """The context that was passed to `start`."""
     _captures_changes = False  # it emits the rows of a table once, and then only those that change
+    _takes_each = False  # it cuts its messages into items for `Json(each=)`
     _keeps_backlog = True  # records wait at their server for as long as it takes to deploy code that decodes them
 
     def _topic_of(self, partition: str) -> str:

@@ -89,6 +89,7 @@ class RedisSource(MessageSource):
         "timestamp": lambda entry: order(entry[1].decode())[0] / 1000,
     }
     blocking = True
+    _takes_each = False  # its records and dead letters are lists of fields
 
     def _describe_start(self) -> str:
         if self.begin.endswith(f"-{2**64 - 1}"):  # the last id before a time

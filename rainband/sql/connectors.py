@@ -167,7 +167,7 @@ def arguments_of(kind: Any) -> dict[str, inspect.Parameter]:
 
 def _format_class(table: Table) -> Any:
     """That of the option `format`, or else the one that the path suggests."""
-    name = str(table.options.get("format", "")).lower()
+    name = str(table.options.get("format", "json" if "each" in table.options else "")).lower()
     if is_debezium(table):
         return formats.Json
     if name and name not in FORMATS:
@@ -184,6 +184,8 @@ def _format_arguments(format_class: Any) -> dict[str, str]:
 
 def _made(kind: Any, table: Table, options: dict[str, Any]) -> Any:
     format_class = _format_class(table)
+    if options.keys() & {"each", "envelope"} and (is_debezium(table) or "format" not in arguments_of(kind)):
+        raise UsageError(f"{table.name} does not read plain JSON, so it has no option each or envelope", "Leave it out")
     for name, parameter in arguments_of(kind).items():
         if parameter.default is parameter.empty and name not in options:
             raise UsageError(f"the option {name} is missing", f"Add {name} = '...' to its WITH")

@@ -26,6 +26,7 @@ FIXES = {
     "no_files_on_worker": f"Correct the path, or pass follow = true {IN_WITH}",
     "no_avro_schema": f"Set schema, or registry = 'URL' if the messages use one {IN_WITH}",
     "no_registry": f"pass registry = 'URL' {IN_WITH}",
+    "wrapped_rows": f"For a row per item, write {{options}} {IN_WITH}",
     "json_array": "Write each item as a record of its own",
     "unencrypted_registry": f"Write registry = 'https://HOST:PORT' {IN_WITH}",
     "bad_registry_secret": f"Store https://USER:PASSWORD@HOST in it, or USER:PASSWORD with registry = 'URL' {IN_WITH}",

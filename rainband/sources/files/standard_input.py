@@ -12,9 +12,9 @@ from typing import IO, Any, cast
 from rainband import UsageError
 from rainband.formats.fields import Decoded
 from rainband.sources.contract import Block, Reader, Source, SourceContext
-from rainband.sources.files.source import decode_text_again, format_of
+from rainband.sources.files.source import Records, decode_text_again, format_of, records_of
 from rainband.sources.files.streams import PIECE, Content
-from rainband.sources.files.text import TextOptions, TextRecords
+from rainband.sources.files.text import TextOptions
 
 NAME = "standard input"
 
@@ -46,7 +46,7 @@ pipe = cache(Pipe)
 class StandardInput(Source):
     """`process` is the id of the process whose input is meant."""
 
-    ends = True
+    ends = _takes_each = True
     replays = False
 
     def __init__(self, process: int, options: TextOptions) -> None:
@@ -63,14 +63,14 @@ class StandardInput(Source):
         options = replace(self.options, bytes_max=self.context.task.config["topology.max.value.bytes"])
         content = Content(cast(IO[bytes], pipe()), "", True, options.encoding)
         format = format_of("", decoder.format, len(decoder.fields.read))
-        return PipeReader(TextRecords(content, format, decoder, options))
+        return PipeReader(records_of(content, format, decoder, options))
 
     def decode_again(self, raw: Any, state: Any) -> Decoded:
         return decode_text_again(self.context, raw, state)
 
 
 class PipeReader(Reader):
-    def __init__(self, records: TextRecords) -> None:
+    def __init__(self, records: Records) -> None:
         self.records = records
 
     def read(self, limit: int) -> Block | tuple[()]:

@@ -29,7 +29,7 @@ ENDED_KEPT = 1000  # files that are gone are remembered for a while, because a l
 class Position(NamedTuple):
     """Where reading stands, and what identifies the file: the checksums of its first and of its last bytes so far.
 
-    `read_size` is the size at which the file was read to its end, or -1.
+    `read_size` is the size at which the file was read to its end, or -1. The rest is for `ItemRecords`.
     """
 
     offset: int = 0
@@ -40,6 +40,13 @@ class Position(NamedTuple):
     inode: int = 0
     changed_at: float = 0.0
     read_size: int = -1
+    items: int = 0
+    item_check: int = 0
+    item_mark: str = ""
+
+    def to_tuple(self) -> tuple[object, ...]:
+        """Outside a document, it has the length that earlier releases expect."""
+        return self[:] if self.items else self[:-3]
 
     def fits(self, head: bytes) -> bool:
         return len(head) >= self.head_size and crc32(head[: self.head_size]) == self.head_check

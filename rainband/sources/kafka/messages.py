@@ -11,10 +11,12 @@ from typing import Any
 from rainband import EventTime
 from rainband.formats import Json
 from rainband.formats.fields import Decoded, attempt
+from rainband.formats.items import splitter_of
 from rainband.messaging.remainders import mark_outdated
 from rainband.models import with_remainder
 from rainband.sources.contract import Block, SourceContext
 from rainband.sources.deletions import Tombstone
+from rainband.sources.items import make_item_block
 from rainband.sources.messages import part_or_none, with_parts
 from rainband.state.values import same
 
@@ -55,7 +57,7 @@ class Messages:
             self.context.task.counter("tombstones").inc(tombstones)
         times: list[float | None] = []
         is_plain = self.context.decoder.format == PLAIN_JSON and not (self.spout or self.metadata or self.tombstones)
-        return Block(
+        whole = Block(
             values,
             partial(self._rows, messages, times),
             lambda index: f"{partition} at offset {messages[index].offset()}",
@@ -66,6 +68,13 @@ class Messages:
             letter_id=lambda index: f"{partition} {messages[index].offset()}",
             is_inconclusive=lambda index: values[index] is None,
         )
+        if (splitter := splitter_of(self.context.decoder.format)) is None:
+            return whole
+
+        def decode(items: list[Any], owners: list[int]) -> list[Decoded]:
+            return self._rows([messages[at] for at in owners], [], items)
+
+        return make_item_block(splitter, whole, splitter.split(values), decode, self.metadata)
 
     def decode_again(self, value: bytes | None, metadata: dict[str, Any]) -> Decoded:
         parts = {**metadata, "value": value, "error": None}

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from rainband.connections.kinesis import THROTTLED, KinesisError
 from rainband.formats import Json
 from rainband.sources.contract import Block, Reader
+from rainband.sources.items import limit_messages
 from rainband.sources.kinesis.aggregates import MARK, Packed, unpacked
 
 if TYPE_CHECKING:
@@ -62,6 +63,7 @@ class ShardReader(Reader):
     def read(self, limit: int) -> Block | tuple[()]:
         if not (self.page or self.ended) and self.source.context.now() >= self.fetch_at:
             self._fetch()
+        limit = limit_messages(self.source.context, limit, (record.data for record in self.page))
         records, self.page = self.page[:limit], self.page[limit:]
         if records:
             last = records[-1]

@@ -18,6 +18,7 @@ from rainband import UsageError, Wakeup
 from rainband.connections.nats import CLOSE_S, NatsConnection
 from rainband.formats import Json
 from rainband.sources.contract import Block, Reader
+from rainband.sources.items import limit_messages
 from rainband.sources.nats.subjects import covers, find_resume_point
 
 if TYPE_CHECKING:
@@ -77,6 +78,7 @@ class NatsReader(Reader):
 
     def read(self, limit: int) -> Block | tuple[()]:
         self._receive()
+        limit = limit_messages(self.source.context, limit, (each.message and each.message.data for each in self.ready))
         taken = [self.ready.popleft() for _ in range(min(limit, len(self.ready)))]
         if self.source.ends:
             stop = self.source.stops[self.subject]

@@ -21,6 +21,7 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import JSONResponse
 from starlette.types import Receive, Scope, Send
 
+from rainband.formats.items import splitter_of
 from rainband.sources.webhook.bodies import gunzipped, records_of
 
 if TYPE_CHECKING:
@@ -160,7 +161,8 @@ class WebhookServer:
             body = self._content(await self._body(request), request.headers.get("content-encoding", "").lower())
             if records := self._records(body, request.headers.get("content-type", "")):
                 await self._hand_over(Post(request, records))
-            return len(records)
+            splitter = splitter_of(self.source.context.decoder.format)
+            return sum([len(run.values) for run in splitter.split(records)]) if splitter else len(records)
         finally:
             self.in_flight -= 1
 

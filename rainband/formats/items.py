@@ -1,0 +1,156 @@
+"""Cuts JSON messages into their items, for `Json(each=)`. Values stay bytes, so no digit is lost. Pure."""
+
+from __future__ import annotations
+
+import re
+from codecs import BOM_UTF8
+from collections.abc import Iterable, Mapping, Sequence
+from functools import reduce
+from typing import Any
+
+import msgspec
+from msgspec.json import encode
+
+from rainband import UsageError
+
+KEY = r'\.(?:"([^"]+)"|([^."\[\]*]+))'
+KEPT_BYTES = 1000  # of a value that `envelope` does not name, in the dead letter of an item
+# Only Python's parser accepts these and lone surrogates. They are hidden from msgspec, so they spoil no other item.
+MASKS = {b"NaN": b"9e81726351", b"Infinity": b"9e81726352", b"\\ud": b"\\t9e81726353", b"\\uD": b"\\t9e81726354"}
+parse = msgspec.json.Decoder(dict[str, msgspec.Raw] | list[msgspec.Raw] | None).decode
+
+
+class Run(msgspec.Struct, gc=False):
+    """Consecutive items of one array. Without a `number`, its only value is an error or a tombstone instead."""
+
+    message: int  # the index of its message
+    values: list[Any]
+    number: int = 0  # of the first item in its message, from 1
+    levels: Sequence[Any] = ()  # the objects on the path to the array
+    ending: bytes = b""  # the envelope's fields, as the end of an object
+    document: Any = None  # what the error is about, if that is only a part of the message
+
+    def cut(self, start: int, stop: int) -> Run:
+        return msgspec.structs.replace(self, values=self.values[start:stop], number=self.number and self.number + start)
+
+    def make_records(self) -> list[Any]:
+        """Return the items with the envelope's fields. Of two equal keys, the last one counts."""
+        if not (ending := self.ending):
+            return list(map(bytes, self.values)) if self.number else self.values
+        tail = b"," + ending
+        brace, colon = b"}:"
+        items = map(bytes, self.values)
+        return [item[:-1] + (tail if colon in item else ending) if item[-1] == brace else item for item in items]
+
+
+class ItemSplitter:
+    """The parsed `each` and `envelope`. An older worker fails to load it, whereas it would ignore those options."""
+
+    def __init__(self, path: str, envelope: Sequence[str] | Mapping[str, str]) -> None:
+        self.keys = parse_path(path)
+        is_valid = isinstance(envelope, list | tuple | Mapping) and all(isinstance(name, str) for name in envelope)
+        self.envelope = {name: [name] for name in envelope} if is_valid else {}
+        if isinstance(envelope, Mapping):
+            self.envelope = {name: parse_path(path) for name, path in envelope.items()}
+        if not is_valid or any(keys[: len(self.keys)] == self.keys[: len(keys)] for keys in self.envelope.values()):
+            problem = f"Json: envelope is {envelope!r:.80}, but must be a list of keys beside the array"
+            raise UsageError(problem, "Set each to a path such as 'events', and envelope to ['device']")
+        self.path = format_path(self.keys)
+
+    def split(self, messages: Iterable[Any]) -> list[Run]:
+        """Return the items of all messages. Other values, such as errors and tombstones, are passed through."""
+        runs = []
+        for index, message in enumerate(messages):
+            if isinstance(message, str):  # the dead letter of a file
+                message = message.encode()
+            if not isinstance(message, bytes):
+                runs.append(Run(index, [message]))
+            elif data := message.removeprefix(BOM_UTF8).strip():
+                runs += self._split_document(index, data, number=1, is_part=False)
+        return runs
+
+    def wrap_item(self, run: Run, at: int) -> bytes:
+        """Return a message with only one item, for its dead letter. So every letter is replayed as a message."""
+        if not run.number:
+            return b"[%b]" % run.document
+        named = {key for keys in self.envelope.values() for key in keys}
+        value: Any = [msgspec.Raw(run.values[at])]
+        for key, level in reversed(list(zip(self.keys, run.levels, strict=True))):
+            value = {name: raw for name, raw in level.items() if len(raw) <= KEPT_BYTES or name in named} | {key: value}
+        return encode(value)
+
+    def _split_document(self, index: int, document: Any, number: int, is_part: bool) -> list[Run]:
+        try:
+            raw, value = document, _parse_level(document)
+            if type(value) is list and self.keys and not is_part:
+                runs = []
+                for part in value:
+                    for run in self._split_document(index, part, number, is_part=True):
+                        runs.append(run)
+                        number += len(run.values)
+                return runs
+            levels = []
+            for key in self.keys if value is not None else ():
+                if type(value) is not dict or key not in value:
+                    others = f", only {list(value)!r:.300}" if type(value) is dict else ""
+                    raise ValueError(f"it has no key {key!r}{others}")
+                levels.append(value)
+                raw = value[key]
+                value = _parse_level(raw)
+            if not (items := [raw] if type(value) is dict else value):
+                return []
+            added = {}
+            for name, keys in self.envelope.items():
+                if field := reduce(_get_member, keys[1:], levels[0].get(keys[0])):
+                    added[name] = field
+            return [Run(index, items, number, levels, encode(added)[1:] if added else b"")]
+        except (ValueError, RecursionError, msgspec.MsgspecError) as error:
+            problem = ValueError(f"the items of {self.path!r} cannot be read: {error}")
+            return [Run(index, [problem], document=document if is_part else None)]
+
+
+def splitter_of(format: object) -> ItemSplitter | None:
+    return getattr(format, "_item_splitter", None)
+
+
+def parse_path(path: str) -> list[str]:
+    """Return the keys of `a.b`, `$.a."b.c"` or `$`, which are JSON paths in SQL too. Raises UsageError."""
+    rest = re.sub(r"^\.\$(?=\.|$)", "", f".{path}")
+    if not isinstance(path, str) or not re.fullmatch(f"(?:{KEY})*", rest):
+        fix = "Write 'events', 'data.events', or '$' for the whole message. Indexes and wildcards are not supported"
+        raise UsageError(f"Json: {path!r:.80} is not a path of keys", fix)
+    return [quoted or plain for quoted, plain in re.findall(KEY, rest)]
+
+
+def format_path(keys: Sequence[str]) -> str:
+    return ".".join([key if key.isidentifier() else f'"{key}"' for key in keys]) or "$"
+
+
+def find_arrays(record: Mapping[Any, Any], path: Sequence[str] = ()) -> Iterable[tuple[str, list[str]]]:
+    """Yield the path of each array of objects in a parsed record, and the keys of its first item."""
+    for key, value in record.items():
+        if type(value) is dict:
+            yield from find_arrays(value, [*path, str(key)])
+        elif type(value) is list and value and type(value[0]) is dict:
+            yield format_path([*path, str(key)]), list(map(str, value[0]))
+
+
+def _get_member(raw: Any, key: str) -> Any:
+    return _parse_level(raw).get(key) if raw and memoryview(raw)[:1] == b"{" else None
+
+
+def _parse_level(raw: Any) -> Any:
+    """Parse an object, an array or null, but leave its values as bytes."""
+    try:
+        return parse(raw)
+    except msgspec.DecodeError:
+        data = bytes(raw)
+    masks = [(word, mask) for word, mask in MASKS.items() if word in data and mask not in data]
+
+    def unmask(value: Any) -> bytes:
+        return reduce(lambda text, pair: text.replace(pair[1], pair[0]), masks, bytes(value))
+
+    level = parse(reduce(lambda text, pair: text.replace(*pair), masks, data))
+    if type(level) is list:
+        return list(map(unmask, level))
+    return {msgspec.json.decode(unmask(encode(key))): msgspec.Raw(unmask(value)) for key, value in level.items()}
