@@ -5,6 +5,7 @@ import time
 import pytest
 
 from kit.connectors import QUICK, until
+from kit.items import EVENTS, check_items
 from kit.kinesis import REGION, SECRETS, by_key, serving_kinesis, spout_of
 from kit.notes import notes
 from kit.reading import Keep, keeping, kept
@@ -125,3 +126,12 @@ def test_each_row_counts_once_and_in_the_order_of_its_key(kinesis):
             disturb()
         until(lambda: set(kinesis.rows(target)) == set(sent), running.errors)
         assert by_key(kept(running)) == by_key(sent)
+
+
+@pytest.mark.parametrize("has_state", [True, False])
+def test_items_survive_a_kill(kinesis, has_state):
+    name = kinesis.create()
+    stream = kinesis.stream(name)
+    with LocalCluster(secrets=SECRETS) as cluster:
+        spout = spout_of(kinesis, name, format=EVENTS)
+        check_items(cluster, spout, lambda body: stream.put_record("key", "", body), has_state, replays=True)

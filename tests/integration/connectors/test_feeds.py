@@ -17,6 +17,7 @@ from websockets.sync.server import serve
 from websockets.utils import accept_key
 
 from kit.connectors import check_failing, check_query, reading, until
+from kit.items import EVENTS, check_items, message
 from kit.notes import Note
 from kit.reading import keeping, kept
 from rainband import LocalCluster
@@ -370,3 +371,28 @@ def test_all_three_are_connectors_of_sql(start, tmp_path):
                 return db.execute("SELECT line FROM d ORDER BY 1").fetchall()
 
         check_query(text, lambda: written() == [("an event",), ("from a socket",), ("hi",)])
+
+
+@pytest.mark.parametrize("has_state", [True, False])
+def test_items_survive_a_kill(start, cluster, has_state):
+    sent = []
+
+    def script(number, request):
+        last = re.search(rb"(?i)last-event-id: (\d+)", request)
+        events = [b"id: %d\ndata: %b\n\n" % event for event in enumerate(sent, 1)]
+        return [HEAD, b"retry: 20\n\n", *events[int(last[1]) if last else 0 :]]
+
+    spout = SseSpout(start(script, is_http=True).url, of=Note, format=EVENTS)
+    check_items(cluster, spout, sent.append, has_state, replays=True)
+
+
+def test_items_of_a_socket_and_a_websocket(start):
+    lines = "\n".join([message([1, 2]), message(range(100)), message([3])]).encode()
+    server = start(lambda *_: [lines])
+    with reading(SocketSpout("127.0.0.1", server.port, of=Note, format=EVENTS, max_bytes=200)) as socket:
+        first, second, error, third = socket.take(4)
+    assert [first, second, third] == [(1, "a"), (2, "a"), (3, "a")]
+    assert "Raise max_bytes" in str(error)
+    with websocket_server(lambda connection: connection.send(f"[{message([1, 2])}, {message([3], 'b')}]")) as url:
+        with reading(WebSocketSpout(url, of=Note, format=EVENTS)) as feed:
+            assert feed.take(3) == [(1, "a"), (2, "a"), (3, "b")]

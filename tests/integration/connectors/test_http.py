@@ -14,6 +14,7 @@ from servers import free_port
 from servers.daemon import certificate
 
 from kit.connectors import WAIT_S, check_failing, check_query, piped, reading, serving, survive, until
+from kit.items import EVENTS, check_items
 from kit.notes import Note, notes
 from kit.reading import keeping, kept
 from kit.sinks import FAULTS_S, prepared, tuples, writing
@@ -274,3 +275,13 @@ def test_a_webhook_serves_a_renewed_certificate_once_its_key_has_come(tmp_path):
             shutil.copy(source, target)
             hook.reader.lag()
             assert ssl.get_server_certificate(("127.0.0.1", port)) == served
+
+
+@pytest.mark.parametrize("has_state", [True, False])
+def test_items_survive_a_kill(client, cluster, has_state):
+    def post(body):
+        with suppress(httpx.TransportError):
+            return client.post("/", content=body).json() == {"rows": len(json.loads(body)["events"])}
+
+    spout = WebhookSpout(client.base_url.port, of=Note, format=EVENTS)
+    check_items(cluster, spout, lambda body: until(lambda: post(body)), has_state)

@@ -11,6 +11,7 @@ from servers.daemon import program
 
 from kit.connectors import check_failing, check_query, one_more, piped, reading, serving, survive, until
 from kit.failover import RoundTripProbe, check_failover
+from kit.items import EVENTS, check_items
 from kit.logins import SECRET, Login, SinkProbe, SpoutProbe, check_login
 from kit.notes import Note, notes
 from kit.relay import Relay
@@ -232,3 +233,10 @@ def test_failover_contract(server, monkeypatch):
         url = relay.reroute(server.url)
         spout = MqttSpout("moving", url=url, of=Note, client_id="moving")
         check_failover(relay, RoundTripProbe(MqttSink("moving", url=url), spout, exactly_once=False))
+
+
+@pytest.mark.parametrize("has_state", [True, False])
+def test_items_survive_a_kill(server, cluster, has_state):
+    topic = Topic(server, f"items-{has_state}", format=EVENTS)
+    with writing(MqttSink(topic.name, url=server.url, format=Raw())) as write:
+        check_items(cluster, topic.spout, lambda body: write("value", [(body,)]), has_state)

@@ -17,6 +17,7 @@ from servers.daemon import PASSWORD
 from kit.column_stores import task
 from kit.connectors import check_failing, check_query, one_more, piped, read_bounded, reading, serving, survive, until
 from kit.failover import RoundTripProbe, check_failover
+from kit.items import EVENTS, check_items
 from kit.logins import SECRET, Login, SinkProbe, SpoutProbe, check_login
 from kit.notes import Note, notes
 from kit.queries import WRITTEN, Collect, written
@@ -509,3 +510,9 @@ def test_a_hung_node_is_passed_and_then_tried_last(server, monkeypatch):
         hung.accept()[0].close()
         with pytest.raises(BlockingIOError):
             hung.accept()
+
+
+@pytest.mark.parametrize("has_state", [True, False])
+def test_items_survive_a_kill(server, cluster, has_state):
+    stream = Stream(server)
+    check_items(cluster, stream.spout(format=EVENTS), lambda body: stream.send([body]), has_state, replays=True)

@@ -13,6 +13,7 @@ from servers.daemon import program
 
 from kit.connectors import check_failing, check_query, one_more, piped, reading, serving, survive, until
 from kit.failover import RoundTripProbe, check_failover
+from kit.items import EVENTS, check_items
 from kit.logins import SECRET, Login, SinkProbe, SpoutProbe, check_login
 from kit.notes import Note, notes
 from kit.queries import topology_of
@@ -325,3 +326,10 @@ def test_failover_contract(server):
         url = f"{relay.reroute(server.url)}/%2F?heartbeat=2"
         spout = RabbitSpout("moving", url=url, of=Note)
         check_failover(relay, RoundTripProbe(RabbitSink("moving", url=url), spout, exactly_once=False))
+
+
+@pytest.mark.parametrize("has_state", [True, False])
+def test_items_survive_a_kill(server, cluster, has_state):
+    spout = RabbitSpout(Queue(server, "items").name, url=server.url, of=Note, format=EVENTS)
+    with channel_of(server) as channel:
+        check_items(cluster, spout, lambda body: channel.basic_publish("", "items", body), has_state)

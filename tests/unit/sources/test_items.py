@@ -1,0 +1,222 @@
+"""`Json(each=)` reads a row from each item of a document."""
+
+import gzip
+import json
+import pickle
+from dataclasses import dataclass
+from datetime import date
+from decimal import Decimal
+from typing import Any
+
+import pytest
+
+from kit.connectors import reading
+from kit.items import EVENTS, SEEN, Stateless, message
+from kit.notes import Note
+from kit.reading import keeping, kept, read
+from rainband import LocalCluster, UsageError
+from rainband.errors import Refused
+from rainband.formats import Decoder, Fields, Json
+from rainband.formats.splitting import DocumentSplitter
+from rainband.sinks import PrintSink
+from rainband.sources import FileSpout, IterableSpout, KafkaSpout, RedisStreamSpout
+
+A, B = message([1, 2]), message([3], "b")
+ROWS = [(1, "a"), (2, "a"), (3, "b")]
+with_and_without_state = pytest.mark.parametrize("bolt", [None, Stateless()])
+
+
+@dataclass
+class Loose:
+    id: Any
+    text: str
+
+
+@dataclass
+class Sale:
+    price: Decimal
+    day: date
+
+
+class OwnDecode(KafkaSpout):
+    def decode(self, message):
+        return [1]
+
+
+@pytest.fixture
+def file(tmp_path):
+    def write(content, name="in.json"):
+        (tmp_path / name).write_bytes(content.encode() if isinstance(content, str) else content)
+        return tmp_path / name
+
+    return write
+
+
+@pytest.fixture
+def cluster():
+    SEEN.clear()
+    with LocalCluster(virtual_clock=True) as cluster:
+        yield cluster
+
+
+@pytest.mark.parametrize(
+    ("text", "bad"),
+    [
+        (f"{A}\n{B}\n", 0),
+        (A + B, 0),
+        (f"\ufeff[{A},\r\n{B}]", 0),
+        (message([1, 2], indent=0) + message([3], "b", indent=2), 0),
+        (f'{A}\n{{"events": []}}\n{{"events": null}}\nnull\n\n{B}', 0),
+        (A + '{"text": "b", "events": {"id": 3, "text": 7}}', 0),
+        (A + r'{"text": "b", "NaN": NaN, "events": [{"id": 3, "x": [-Infinity, "\uD800"]}]}', 0),
+        (f'{A}\n{{"error": "busy"}}\n{{"events": 5}}\n{B}', 2),
+        (f'{A}{{"events": [oops]}}{B}', 1),
+        (A + '{"text": "b", "events": [{}, null, [{"id": 9}], "a:}", {"id": 3}]}', 4),
+        (A.encode() + b'{"x": "\xc3\xa9", "text": "b", "events": [{"id": "\xff"}, {"id": 3}]}', 1),
+        *[(f"{A}\n{A[:size]}\n{B}\n", 1) for size in (1, 5, 12, 20, 22)],
+    ],
+)
+def test_layouts_and_shapes(file, text, bad):
+    rows, letters = read(FileSpout(file(text), of=Note, format=EVENTS))
+    assert (rows, len(letters)) == (ROWS, bad)
+
+
+def test_a_document_is_not_split_wherever_a_read_ends():
+    data = message([float("nan"), -float("inf"), 1.5e-9, True, None, "😀\\"], indent=0).encode()
+    assert not any(DocumentSplitter(["events"]).split(data[:size], 9, False).records for size in range(len(data)))
+
+
+def test_paths_and_inferred_fields(file):
+    path = file(gzip.compress(b'{"a": {"b.c": [{"n": 1}, {}]}, "from": {"id": 7}, "n": 2}'), "in.json.gz")
+    spout = FileSpout(path, format=Json(each='$.a."b.c"', envelope={"sender": "from.id"}), metadata=["path"])
+    assert read(spout) == ([(1, 7, str(path)), (None, 7, str(path))], [])
+
+
+def test_top_level_arrays_are_streamed(file):
+    path = file(json.dumps([{"n": n} for n in range(300)]) + '\nnull\n[]\n{"n": 300}\n[{"n": 301}]')
+    rows, letters = read(FileSpout(path, format=Json(each="$")), config={"topology.max.value.bytes": 2000})
+    assert (rows, letters) == ([(n,) for n in range(302)], [])
+
+
+def test_decimals_are_exact_and_dates_follow_their_file(file):
+    path = file('{"price": 0.12345678901234567891, "sales": [{"day": "03/04/2026"}, {"day": "25/04/2026"}]}')
+    rows, _ = read(FileSpout(path, of=Sale, format=Json(each="sales", envelope=["price"])))
+    assert rows[0] == (Decimal("0.12345678901234567891"), date(2026, 4, 3))
+
+
+@pytest.mark.parametrize(("format", "texts"), [(EVENTS, "aab"), (Json(), "ab")])
+def test_reading_continues_behind_an_oversized_document(file, format, texts):
+    spout = FileSpout(file(A + message(range(30_000)) + B), outputs=["text"], format=format)
+    rows, [(raw, reason)] = read(spout, config={"topology.max.value.bytes": 10_000})
+    assert rows == list(zip(texts))
+    assert raw.startswith('{"events"')
+    assert "larger than topology.max.value.bytes" in reason
+
+
+@pytest.mark.parametrize("limit", [1, 2, 5])
+def test_reading_resumes_at_every_position(file, limit):
+    text = "\n".join(message(ids) for ids in (range(7), [], [7], range(8, 12), [12, 13]))
+    spout = FileSpout(file(text), of=Note, format=EVENTS)
+    rows, position = [], None
+    while len(rows) < 14:
+        with reading(spout, position) as session:
+            rows += filter(None, session.read(limit))
+            position = session.reader.position
+    assert rows == [(n, "a") for n in range(14)]
+    assert len(position) == 8
+
+
+def test_a_position_inside_a_document_is_checked(file):
+    path = file(message(range(5)))
+    with reading(FileSpout(path, of=Note, format=EVENTS)) as session:
+        session.read(2)
+    position = session.reader.position
+    with pytest.raises(UsageError, match="inside a document"), reading(FileSpout(path, of=Note), position):
+        pass
+    with reading(FileSpout(file(message([5, 6, 7])), of=Note, format=EVENTS), position) as session:
+        assert session.read() + session.read() == [(5, "a"), (6, "a"), (7, "a")]
+        assert "was changed" in str(session.errors)
+
+
+@pytest.mark.slow
+@with_and_without_state
+def test_a_deploy_cannot_change_each_inside_a_document(file, cluster, bolt):
+    path = file(message(["bad"] * 30))
+
+    def deploy(model, format):
+        running = cluster.submit(
+            keeping(FileSpout(path, of=model, format=format, follow=True), bolt=bolt), replace=True
+        )
+        cluster.advance(5)
+        return running
+
+    deploy(Note, EVENTS)  # which holds its position after ten bad items
+    cluster.kill_worker()
+    cluster.advance(10)
+    for format in (Json(), Json(each="others")):
+        with pytest.raises(Refused, match="inside a document that it reads with each='events'"):
+            deploy(Loose, format)
+    running = deploy(Loose, Json(each="$.events", envelope={"text": "text", "more": "text"}))
+    assert (SEEN if bolt else kept(running)) == [("bad", "a")] * 20
+    deploy(Loose, Json())
+
+
+@pytest.mark.slow
+@with_and_without_state
+def test_a_replay_keeps_only_the_bad_items(file, cluster, bolt):
+    text = "long" * 500
+    path = file(message([1, "bad", 2], text))
+
+    def replay(model, format):
+        running = cluster.submit(
+            keeping(FileSpout(path, of=model, format=format, follow=True), bolt=bolt), replace=True
+        )
+        cluster.advance(3)
+        running.replay_dead_letters()
+        cluster.kill_worker()
+        cluster.advance(10)
+        return SEEN if bolt else kept(running), running.dead_letters().letters
+
+    _, (letter,) = replay(Note, Json())
+    assert 'format=Json(each="events", envelope=["text"])' in letter.error
+    assert replay(Note, Json(each="events")) == ([], (letter,))
+    rows, (letter,) = replay(Note, EVENTS)
+    assert rows == [(1, text), (2, text)]
+    assert "line 1, item 2: ValueError: field 'id'" in letter.error
+    assert replay(Loose, EVENTS) == ([(1, text), (2, text), ("bad", text)], ())
+
+
+def test_errors_recommend_each_only_where_it_works():
+    messages = [b'[{"id": 1}]', b'{"data": {"rows": [{"id": 1}]}}', b"[1, 2]", b'{"tags": [{"name": 1}]}']
+    array, wrapped, *others = Decoder(Fields(["id"]), Json()).decode(messages)
+    assert 'Json(each="$")' in str(array)
+    assert 'Json(each="data.rows")' in str(wrapped)
+    _, letters = read(IterableSpout(messages, outputs=["id"], format=Json()))
+    assert "flat_map" in letters[0][1]
+    assert "each=" not in str([others, letters])
+
+
+@pytest.mark.parametrize(
+    "build",
+    [
+        lambda: Json(each="a[0].b"),
+        lambda: Json(each="a.*"),
+        lambda: Json(envelope=["text"]),
+        lambda: Json(each="a", envelope="text"),
+        lambda: Json(each="a.b", envelope=["a"]),
+        lambda: Json(each="a", registry="http://127.0.0.1"),
+        lambda: PrintSink(format=EVENTS),
+        lambda: IterableSpout([A], of=Note, format=EVENTS),
+        lambda: RedisStreamSpout("in", url="redis://127.0.0.1", of=Note, format=EVENTS),
+        lambda: OwnDecode("in", servers="127.0.0.1", of=Note, format=EVENTS),
+        lambda: Decoder(Fields(["id"]), EVENTS).decode([A]),
+    ],
+)
+def test_refusals(build):
+    with pytest.raises(UsageError, match=r"each|path"):
+        build()
+
+
+def test_only_each_needs_a_class_that_older_workers_lack():
+    assert b"formats.items" in pickle.dumps(EVENTS)
+    assert b"formats.items" not in pickle.dumps(Json())
