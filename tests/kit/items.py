@@ -17,7 +17,7 @@ class Stateless(Bolt):
 
 
 def message(ids, text="a", **options):
-    return json.dumps({"events": [{"id": id} for id in ids], "text": text}, **options)
+    return json.dumps({"events": [{"id": value} for value in ids], "text": text}, **options)
 
 
 def check_items(cluster, spout, send, has_state, replays=False):

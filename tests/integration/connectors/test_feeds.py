@@ -17,7 +17,8 @@ from websockets.sync.server import serve
 from websockets.utils import accept_key
 
 from kit.connectors import check_failing, check_query, reading, until
-from kit.items import EVENTS, check_items, message
+from kit.items import EVENTS, check_items
+from kit.items import message as wrapped
 from kit.notes import Note
 from kit.reading import keeping, kept
 from rainband import LocalCluster
@@ -387,12 +388,12 @@ def test_items_survive_a_kill(start, cluster, has_state):
 
 
 def test_items_of_a_socket_and_a_websocket(start):
-    lines = "\n".join([message([1, 2]), message(range(100)), message([3])]).encode()
+    lines = "\n".join([wrapped([1, 2]), wrapped(range(100)), wrapped([3])]).encode()
     server = start(lambda *_: [lines])
     with reading(SocketSpout("127.0.0.1", server.port, of=Note, format=EVENTS, max_bytes=200)) as socket:
         first, second, error, third = socket.take(4)
     assert [first, second, third] == [(1, "a"), (2, "a"), (3, "a")]
     assert "Raise max_bytes" in str(error)
-    with websocket_server(lambda connection: connection.send(f"[{message([1, 2])}, {message([3], 'b')}]")) as url:
+    with websocket_server(lambda connection: connection.send(f"[{wrapped([1, 2])}, {wrapped([3], 'b')}]")) as url:
         with reading(WebSocketSpout(url, of=Note, format=EVENTS)) as feed:
             assert feed.take(3) == [(1, "a"), (2, "a"), (3, "b")]

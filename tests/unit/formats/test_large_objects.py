@@ -19,7 +19,9 @@ def make_value(random, depth):
 @pytest.mark.parametrize("seed", range(20))
 def test_skipping_stops_behind_the_object_however_it_is_cut(seed):
     random = Random(seed)
-    text = json.dumps({"values": [{"item": make_value(random, 3)} for _ in range(30)]}, indent=seed % 2 or None).encode()
+    text = json.dumps(
+        {"values": [{"item": make_value(random, 3)} for _ in range(30)]}, indent=seed % 2 or None
+    ).encode()
     data = text * 2
     size = random.choice([7, 300, 5000, len(data)])
     splitter = JsonSplitter()
