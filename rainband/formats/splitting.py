@@ -9,7 +9,7 @@ import json
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
-from functools import cached_property, reduce
+from functools import cached_property
 from itertools import chain, islice
 from typing import Any, NamedTuple
 
@@ -23,10 +23,9 @@ JSON_TOKEN = re.compile(rb'\\["\\]|["{}\n]')
 NOT_TOKENS = bytes(set(range(256)).difference(b'"{}\n'))
 CLOSED_TEXT = re.compile(rb'"[^"\n]*["\n]')
 NEXT_ITEM = re.compile(rb",\s*\{[^:]{0,64}")  # up to the end of its first key
-MASKS = [(b"NaN", b"111"), (b"Infinity", b"11111111"), (b"\\ud", b"\\u0"), (b"\\uD", b"\\u0")]  # for msgspec
+MISPLACED_LINE = re.compile(rb"\n[{\[](?:(?<=[^,\[:\s]\n.)|(?<=[^,\[:\s]\r\n.))")  # which no valid value contains
 PARSED_MAX = 1 << 20  # bytes, whose values may take 25 times as much memory
 STRIDE_MIN, STRIDE_MAX = 256, 1 << 16
-parse_array = msgspec.json.Decoder(list[msgspec.Raw]).decode
 parse_raw = msgspec.json.Decoder(msgspec.Raw).decode
 
 
@@ -152,12 +151,21 @@ class CsvSplitter(LineSplitter):
 
 
 class JsonSplitter(LineSplitter):
-    """For objects that are not one on each line: those in an array, and those that are indented."""
+    """For objects that are not one on each line: those in an array, and those that are indented.
 
-    def __init__(self) -> None:
+    With the `keys` of `Json(each=)`, a broken object ends before the next line that begins a document.
+    """
+
+    def __init__(self, keys: Sequence[str] | None = None) -> None:
         self.skipped = _Braces()
+        self.key = None if keys is None else re.escape("".join(keys[:1]).encode())
 
     def split(self, data: bytes, limit: int, final: bool) -> Split:
+        if self.key is not None and len(data) <= 4 * PARSED_MAX:  # most files have one document on each line
+            lines = super().split(data, limit, final=b"\n" not in data)
+            with suppress(msgspec.DecodeError, RecursionError):
+                if any(lines.records) and all(line[:1] == b"{" and parse_raw(line) for line in lines.records if line):
+                    return lines
         return _cut(data, islice(self._spans(data, final), limit))
 
     def _spans(self, data: bytes, final: bool) -> Iterator[tuple[int, int]]:
@@ -171,6 +179,10 @@ class JsonSplitter(LineSplitter):
                 end = base + scan(text, start - base)[1]
             except (ValueError, RecursionError):
                 end = _Braces().end(data, start) if text[start - base] == "{" else _line_end(data, start, final)
+                stop = len(data) if end < 0 else end
+                if self.key is not None and ((final and end < 0) or MISPLACED_LINE.search(data, start, stop)):
+                    following = re.compile(rb'\n[{\[](?:\r?\n|.*?"%b)' % self.key).search(data, start, stop)
+                    end = following.start() + 1 if following else end
             if not final and (end < 0 or (end == len(data) and text[start - base] != "{")):
                 return
             end = len(data) if end < 0 else end
@@ -178,51 +190,6 @@ class JsonSplitter(LineSplitter):
 
     def skip(self, data: bytes) -> int:
         return self.skipped.end(data, 0)
-
-
-class DocumentSplitter(JsonSplitter):
-    """Finds the documents that have items under `keys`. It builds no values, because they may be large.
-
-    A broken one ends with its closing brace, or else before the next line that begins a document.
-    """
-
-    def __init__(self, keys: Sequence[str]) -> None:
-        super().__init__()
-        self.next_document = re.compile(rb'\n[{\[](?:\r?\n|.*?"%b)' % re.escape("".join(keys[:1]).encode()))
-
-    def split(self, data: bytes, limit: int, final: bool) -> Split:
-        if data.startswith(b"{") and (lines := LineSplitter().split(data, limit, False)).records:
-            with suppress(msgspec.DecodeError, RecursionError):
-                if all(line.startswith(b"{") and parse_raw(line) for line in lines.records):
-                    return lines
-        return super().split(data, limit, final)
-
-    def _spans(self, data: bytes, final: bool) -> Iterator[tuple[int, int]]:
-        view = memoryview(reduce(lambda text, pair: text.replace(*pair) if pair[0][0] in text else text, MASKS, data))
-        end = 0
-        for item in parse_array(b"[0%b]" % data[: _pass_items(data[: 2 * PARSED_MAX], 0)])[1:]:  # the rest of an array
-            start = data.find(item, end + 1)
-            end = start + len(item)
-            yield start, end
-        while (gap := BETWEEN_VALUES.match(data, end)) and (start := gap.end()) < len(data):
-            try:
-                parse_raw(view[start:])
-                end = len(data) if data.startswith(b"{", start) else _line_end(data, start, final)
-            except (msgspec.DecodeError, RecursionError) as error:
-                problem, _, offset = str(error).partition(" (byte ")  # msgspec tells the offset in no other way
-                end = start + int(offset[:-1]) - 1 if offset else len(data) if "truncated" in problem else start
-                if not problem.endswith("trailing characters"):
-                    may_be_cut = not final and len(data) - end < 16 and b"\n" not in data[end:]
-                    end = -1 if may_be_cut else self._end_of_broken(data, start, final)
-            if end < 0:
-                return
-            yield start, end
-
-    def _end_of_broken(self, data: bytes, start: int, final: bool) -> int:
-        following = self.next_document.search(data, start)
-        stop = following.start() + 1 if following else len(data)
-        end = _Braces().end(data[:stop], start) if data.startswith(b"{", start) else _line_end(data, start, final)
-        return stop if end < 0 and (following or final) else end
 
 
 class _Braces:
@@ -283,10 +250,8 @@ class _Braces:
         return -1
 
 
-def json_splitter(head: bytes, keys: Sequence[str] | None = None) -> LineSplitter:
-    """The splitter for a JSON file that begins so. `keys` are those of `Json(each=)`."""
-    if keys is not None:
-        return DocumentSplitter(keys)
+def json_splitter(head: bytes) -> LineSplitter:
+    """The splitter for a JSON file that begins so."""
     lines = [line.rstrip() for line in head.split(b"\n", 20)[:20] if line.strip()]
     if not lines:
         return LineSplitter()

@@ -24,7 +24,7 @@ def limit_messages(context: SourceContext, rows_max: int, messages: Iterable[byt
     return rows_max
 
 
-def make_item_block(splitter: ItemSplitter, whole: Block, runs: list[Run], decode: Decode, metadata: Any) -> Block:
+def make_item_block(splitter: ItemSplitter, whole: Block, runs: list[Run], decode: Decode, metadata: Any = ()) -> Block:
     """Return the `runs` of the messages in `whole` as a block. Only `decode` can add their `metadata`."""
     if not runs:  # a skipped record tells the spout that more may follow
         return Block([b""], lambda _: [None], whole.origin, times=lambda: [None])

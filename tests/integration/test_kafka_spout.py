@@ -14,10 +14,9 @@ from confluent_kafka.admin import AdminClient
 from google.protobuf.descriptor_pb2 import EnumValueDescriptorProto
 from servers.kafka import CLUSTER, KafkaBroker
 
-from kit import queries, waiting
+from kit import notes, queries, waiting
 from kit.connectors import read_bounded, until
 from kit.items import EVENTS, check_items
-from kit.notes import Note
 from kit.reading import keeping, kept
 from kit.registry import Registry
 from rainband import Bolt, LocalCluster, State, StatefulBolt, Tumbling
@@ -489,6 +488,6 @@ def test_a_deploy_continues_behind_an_end_and_reports_that_it_ignores_start(brok
 @pytest.mark.parametrize("has_state", [True, False])
 def test_items_survive_a_kill(broker, cluster, has_state):
     topic = Topic(broker)
-    spout = topic.spout((), of=Note, format=EVENTS, metadata=["offset"])
+    spout = topic.spout((), of=notes.Note, format=EVENTS, metadata=["offset"])
     check_items(cluster, spout, lambda body: topic.send([body, None]), has_state, replays=True)
     assert [row[0] for row in read_bounded(spout)] == list(range(1201))

@@ -8,7 +8,7 @@ from zlib import crc32
 
 from rainband.formats.items import Run, splitter_of
 from rainband.sources.contract import Block
-from rainband.sources.files.text import Layout, Replaced, TextRecords
+from rainband.sources.files.text import Replaced, TextRecords
 from rainband.sources.items import make_item_block
 
 
@@ -21,8 +21,7 @@ class ItemRecords(TextRecords):
     _decode: Any = list  # so a block of documents gives their bytes, or why they are refused
 
     def take(self, path: str, limit: int, final: bool) -> Block | None:
-        splitter = splitter_of(self.format)
-        assert splitter is not None
+        splitter: Any = splitter_of(self.format)
         to_skip = 0
         if self.documents is None:
             self.start = self.offset, self.line, self.check
@@ -40,14 +39,18 @@ class ItemRecords(TextRecords):
                 raise Replaced
         runs = self._take_runs(limit)
         decode = self.decoder.decode
-        block = make_item_block(splitter, self.documents, runs, lambda records, _: decode(records), metadata=())
+        block = make_item_block(splitter, self.documents, runs, lambda records, _: decode(records))
         wrap: Any = block.raw
         block.raw = lambda at: raw.decode(errors="backslashreplace") if isinstance(raw := wrap(at), bytes) else raw
         if not self.runs:
             self.documents, self.taken = None, 0
             return block
         self.item_check = _checksum(runs)
-        return _detach(block) if self.taken == 1 else block
+        if self.taken > 1:
+            return block
+        # A file's first row may wait long, and must not keep its document in memory.
+        rows, origin, text = block.decode(), block.origin(0), block.raw(0)
+        return Block(block.records, lambda _: rows, lambda _: origin, raw=lambda _: text, state=lambda _: (path, None))
 
     def _take_runs(self, limit: int) -> list[Run]:
         runs = []
@@ -62,24 +65,6 @@ class ItemRecords(TextRecords):
                 self.run_at = 0
         return runs
 
-    def is_whole_object(self) -> bool:
-        return False  # the splitter needs no line break, and parsing half a document would take much memory
-
-    def _recode(self, layout: Layout, record: bytes) -> Any:
-        recoded = super()._recode(layout, record)
-        if isinstance(recoded, Exception) and self.decoder.context is not None:
-            self.decoder.context.report_notice(f"some items of a document may be dead-lettered, because {recoded}")
-        return record if isinstance(recoded, Exception) else recoded
-
-    def _size_error(self) -> ValueError:
-        return ValueError(f"{super()._size_error()}. A document is read whole, so raise that setting, or split it")
-
 
 def _checksum(runs: list[Run]) -> int:
     return crc32(runs[-1].values[-1]) if runs[-1].number else 0
-
-
-def _detach(block: Any) -> Block:
-    """Copy a block of one item. A file's first row may wait long, and must not keep its document in memory."""
-    rows, origin, raw, state = block.decode(), block.origin(0), block.raw(0), block.state(0)
-    return Block(block.records, lambda _: rows, lambda _: origin, raw=lambda _: raw, state=lambda _: state)

@@ -6,6 +6,7 @@ import pickle
 from dataclasses import dataclass
 from datetime import date
 from decimal import Decimal
+from functools import partial
 from typing import Any
 
 import pytest
@@ -13,11 +14,11 @@ import pytest
 from kit.connectors import reading
 from kit.items import EVENTS, SEEN, Stateless, message
 from kit.notes import Note
-from kit.reading import keeping, kept, read
-from rainband import LocalCluster, UsageError
+from kit.reading import Keep, keeping, kept, read
+from rainband import LocalCluster, UsageError, as_model, drive_topology
 from rainband.errors import Refused
 from rainband.formats import Decoder, Fields, Json
-from rainband.formats.splitting import DocumentSplitter
+from rainband.formats.splitting import JsonSplitter
 from rainband.sinks import PrintSink
 from rainband.sources import FileSpout, IterableSpout, KafkaSpout, RedisStreamSpout
 
@@ -36,6 +37,20 @@ class Loose:
 class Sale:
     price: Decimal
     day: date
+
+
+@dataclass
+class Doubled:
+    id: int
+
+    def __post_init__(self):
+        self.given = self.id
+        self.id *= 2
+
+
+class KeepModels(Keep):
+    def execute(self, tup):
+        self.rows.append(vars(as_model(tup, Doubled)))
 
 
 class OwnDecode(KafkaSpout):
@@ -83,7 +98,7 @@ def test_layouts_and_shapes(file, text, bad):
 
 def test_a_document_is_not_split_wherever_a_read_ends():
     data = message([float("nan"), -float("inf"), 1.5e-9, True, None, "😀\\"], indent=0).encode()
-    assert not any(DocumentSplitter(["events"]).split(data[:size], 9, False).records for size in range(len(data)))
+    assert not any(JsonSplitter(["events"]).split(data[:size], 9, False).records for size in range(len(data)))
 
 
 def test_paths_and_inferred_fields(file):
@@ -184,6 +199,27 @@ def test_a_replay_keeps_only_the_bad_items(file, cluster, bolt):
     assert rows == [(1, text), (2, text)]
     assert "line 1, item 2: ValueError: field 'id'" in letter.error
     assert replay(Loose, EVENTS) == ([(1, text), (2, text), ("bad", text)], ())
+
+
+@pytest.mark.parametrize(
+    "build",
+    [partial(KafkaSpout, servers="127.0.0.1", metadata=["topic"]), partial(FileSpout, check=False, metadata=["path"])],
+)
+def test_sent_messages_are_split_and_their_model_runs_once(build):
+    with drive_topology(keeping(build("in", of=Doubled, format=EVENTS), bolt=KeepModels())) as job:
+        job.send("rows", message([1, "bad", 2]).encode(), message([]).encode(), message([3]).encode())
+        assert kept(job) == [{"id": 2 * n, "given": n} for n in (1, 2, 3)]
+
+
+@pytest.mark.slow
+def test_a_model_runs_once_for_read_and_replayed_items(file, cluster):
+    for name, ids, format in ("a.json", [1, 2], Json()), ("b.json", [3, 4], EVENTS):
+        spout = FileSpout(file(message(ids), name), of=Doubled, format=format, follow=True, metadata=["path"])
+        running = cluster.submit(keeping(spout, bolt=KeepModels()), replace=True)
+        cluster.advance(3)
+    running.replay_dead_letters()
+    cluster.advance(3)
+    assert kept(running) == [{"id": 2 * n, "given": n} for n in (3, 4, 1, 2)]
 
 
 def test_errors_recommend_each_only_where_it_works():
