@@ -87,7 +87,7 @@ def test_an_event_that_is_too_long_keeps_its_id_and_spoils_no_other(data):
 def reading(*pieces, **how):
     """A reader of events whose server sends these pieces. None is a pause of a second."""
     source, rest = SseSpout("http://localhost", **how).source_to_read(), list(pieces)
-    source.context = SimpleNamespace(now=lambda: -rest.count(None))
+    source.context = SimpleNamespace(now=lambda: -rest.count(None), decoder=SimpleNamespace(format=None))
     made = source.open("", None)
     made.body = SimpleNamespace(
         take=lambda wait_s: rest.pop(0) if rest else None, has_data=True, has_asked=True, has_answer=True
