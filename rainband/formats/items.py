@@ -113,7 +113,7 @@ def splitter_of(format: object) -> ItemSplitter | None:
     return getattr(format, "_item_splitter", None)
 
 
-def parse_path(path: str) -> list[str]:
+def parse_path(path: object) -> list[str]:
     """Return the keys of `a.b`, `$.a."b.c"` or `$`, which are JSON paths in SQL too. Raises UsageError."""
     rest = re.sub(r"^\.\$(?=\.|$)", "", f".{path}")
     if not isinstance(path, str) or not re.fullmatch(f"(?:{KEY})*", rest):
@@ -136,7 +136,7 @@ def find_arrays(record: Mapping[Any, Any], path: Sequence[str] = ()) -> Iterable
 
 
 def _get_member(raw: Any, key: str) -> Any:
-    return _parse_level(raw).get(key) if raw and memoryview(raw)[:1] == b"{" else None
+    return _parse_level(raw).get(key) if raw and memoryview(raw)[0] == ord("{") else None
 
 
 def _parse_level(raw: Any) -> Any:
