@@ -107,6 +107,11 @@ def test_paths_and_inferred_fields(file):
     assert read(spout) == ([(1, 7, str(path)), (None, 7, str(path))], [])
 
 
+def test_inferring_fields_names_a_wrong_path(file):
+    with pytest.raises(UsageError, match="objects at each='evnts'"):
+        FileSpout(file(A), format=Json(each="evnts"))
+
+
 def test_top_level_arrays_are_streamed(file):
     path = file(json.dumps([{"n": n} for n in range(300)]) + '\nnull\n[]\n{"n": 300}\n[{"n": 301}]')
     rows, letters = read(FileSpout(path, format=Json(each="$")), config={"topology.max.value.bytes": 2000})
