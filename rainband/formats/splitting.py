@@ -17,6 +17,7 @@ import msgspec
 
 MANY_LINES = 100_000
 BETWEEN_VALUES = re.compile(rb"[\s,\[\]\x1e\x1a]*")
+FIRST_OBJECT = re.compile(BETWEEN_VALUES.pattern + rb"+(?=\{)")
 ESCAPED_QUOTES = re.compile(rb'(?:""[^"]*){1,1000}')  # each repetition takes memory
 QUOTE_CONTEXT = 5  # bytes of a closing quote and the longest delimiter
 JSON_TOKEN = re.compile(rb'\\["\\]|["{}\n]')
@@ -158,9 +159,16 @@ class JsonSplitter(LineSplitter):
 
     def __init__(self, keys: Sequence[str] | None = None) -> None:
         self.skipped = _Braces()
+        self.scanned = 0  # the bytes of a large, unfinished object that `skipped` has seen
         self.key = None if keys is None else re.escape("".join(keys[:1]).encode())
 
     def split(self, data: bytes, limit: int, final: bool) -> Split:
+        if len(data) > PARSED_MAX and not final and (opening := FIRST_OBJECT.match(data)):
+            at = opening.end() + self.scanned
+            if self.skipped.end(data, at) < 0 and (self.key is None or not MISPLACED_LINE.search(data, at)):
+                self.scanned = len(data) - opening.end()
+                return Split([], 0, ())
+        self.skipped, self.scanned = _Braces(), 0
         if self.key is not None and len(data) <= 4 * PARSED_MAX:  # most files have one document on each line
             lines = super().split(data, limit, final=b"\n" not in data)
             with suppress(msgspec.DecodeError, RecursionError):
@@ -189,7 +197,8 @@ class JsonSplitter(LineSplitter):
             yield start, end
 
     def skip(self, data: bytes) -> int:
-        return self.skipped.end(data, 0)
+        start, self.scanned = self.scanned, 0
+        return self.skipped.end(data, start)
 
 
 class _Braces:

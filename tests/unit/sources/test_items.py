@@ -125,9 +125,10 @@ def test_decimals_are_exact_and_dates_follow_their_file(file):
 
 
 @pytest.mark.parametrize(("format", "texts"), [(EVENTS, "aab"), (Json(), "ab")])
-def test_reading_continues_behind_an_oversized_document(file, format, texts):
-    spout = FileSpout(file(A + message(range(30_000)) + B), outputs=["text"], format=format)
-    rows, [(raw, reason)] = read(spout, config={"topology.max.value.bytes": 10_000})
+def test_reading_continues_behind_an_oversized_document(file, format, texts, monkeypatch):
+    monkeypatch.setattr("rainband.formats.splitting.PARSED_MAX", 100_000)
+    spout = FileSpout(file(A + "  " + message(range(80_000)) + B), outputs=["text"], format=format)
+    rows, [(raw, reason)] = read(spout, config={"topology.max.value.bytes": 400_000})
     assert rows == list(zip(texts))
     assert raw.startswith('{"events"')
     assert "larger than topology.max.value.bytes" in reason
