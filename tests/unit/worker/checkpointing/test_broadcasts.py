@@ -45,12 +45,12 @@ class Newest(Faulty, LatestBolt):
         SEEN[self.context.task_index] = self.read(self.latest)
 
 
-def build(bolt, tasks, on_disk=False):
+def build(bolt, tasks, on_disk=False, name="use"):
     config = {"topology.workers": 2, "topology.spout.wait.ms": 500, "topology.state.memory.mb": 1 if on_disk else None}
     builder = TopologyBuilder("job", config=config)
     builder.set_spout("amounts", Appended("amount"))
     builder.set_spout("probes", Appended("key"))
-    builder.set_bolt("use", bolt(), tasks).all_grouping("amounts").fields_grouping("probes", ["key"])
+    builder.set_bolt(name, bolt(), tasks).all_grouping("amounts").fields_grouping("probes", ["key"])
     return builder.create_topology()
 
 
@@ -112,3 +112,15 @@ def test_a_replayed_broadcast_is_applied_once(cluster, faults, sizes, backlog):
     FAULTS.clear()
     running.replay_dead_letters()
     assert probe(cluster) == [11] * tasks
+
+
+def test_a_bolt_that_returns_gets_each_dead_lettered_broadcast_once(cluster):
+    cluster.submit(build(Total, 2))
+    broadcast(cluster, 1, {0: "raises", 1: "raises"})
+    cluster.submit(build(Total, 2, name="other"), replace=True, drop_state=["use"])
+    cluster.advance(1)
+    running = cluster.submit(build(Total, 3), replace=True, drop_state=["other"])
+    cluster.advance(1)
+    FAULTS.clear()
+    running.replay_dead_letters()
+    assert probe(cluster) == [1, 1, 1]
