@@ -24,7 +24,7 @@ from rainband.records.checkpoints import Checkpoint
 from rainband.state import pickles
 from rainband.state.edits import is_edited
 from rainband.state.keys import PIECES, TIMER_PARTS
-from rainband.state.renaming import make_loads
+from rainband.state.pickles import make_loads
 
 MAKERS = ("member", "flags", "build", "blank", "fill")
 

@@ -25,13 +25,7 @@ from rainband.cli.progress import replace_progress
 from rainband.cli.requirements import NONE, install_listed, list_requirements, with_requirements
 from rainband.cli.shutdowns import ShutdownWatch
 from rainband.cli.targets import load_target, print_warnings, silence_user_code, topology_settings
-from rainband.cli.upload import (
-    choose_project,
-    describe_upload,
-    environment_warnings,
-    print_left_behind,
-    print_upload_size,
-)
+from rainband.cli.upload import choose_project, describe_upload, print_left_behind, print_upload_size
 from rainband.client.client import Client
 from rainband.client.previews import review_submit
 from rainband.client.review import REQUIREMENTS_FIX, Review, map_state
@@ -44,12 +38,13 @@ from rainband.config.settings import Config
 from rainband.errors import NotReached, Refused, TopologyNotFound, UsageError
 from rainband.packaging.bundle import project_of
 from rainband.packaging.environment import recording_variables
+from rainband.packaging.imports import PACKAGES, list_package_files
 from rainband.packaging.left_behind import modules_left_behind, recording_imports
-from rainband.packaging.packages import PACKAGES, list_package_files
-from rainband.packaging.upload_check import UploadCheck
+from rainband.packaging.upload_check import UploadCheck, warn_of_variables
 from rainband.records.checkpoints import EVERYTHING
 from rainband.records.deploys import Submission
 from rainband.records.statistics import Statistics
+from rainband.supervisor.processes import environment
 from rainband.topology.graph import Topology
 from rainband.topology.plan import Plan
 
@@ -118,7 +113,8 @@ def submit_topology(options: SubmitOptions) -> int:
     adjustments = Adjustments(options.drop_state, renamed, options.skip_unloadable, options.from_last_checkpoint)
     code = load_code(options, output)
     with client_of(load_config(options.config_file, options.settings), options.seeds) as client:
-        for warning in environment_warnings(code.variables, client.cluster().supervisors) if code.variables else ():
+        supervisors = client.cluster().supervisors if code.variables else ()
+        for warning in warn_of_variables(code.variables, supervisors, environment(dict.fromkeys(code.variables, ""))):
             output.note(f"warning: {warning}")
             output.warnings.append(warning)
         deploy = Deploy(client, code, adjustments, options, output)

@@ -1,15 +1,11 @@
-"""What `submit` sends to the cluster, and what stays behind: the project directory and the environment."""
+"""What `submit` sends to the cluster, and what stays behind."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from rainband.errors import UsageError
-
-if TYPE_CHECKING:
-    from rainband.records.statistics import SupervisorSummary
 
 NOTABLE_BYTES = 10_000_000
 
@@ -45,11 +41,3 @@ def print_upload_size(project: Path, report: Callable[[str], None], files: Colle
             f"{size.files:,} files is {size.largest} with {size.largest_bytes / 1e6:,.0f} MB. List files that workers "
             "do not need in .rainbandignore"
         )
-
-
-def environment_warnings(read: Collection[str], supervisors: Sequence[SupervisorSummary]) -> list[str]:
-    """A warning if the workers of some supervisor will lack variables that the code has `read` here."""
-    from rainband.packaging.upload_check import warn_of_variables
-    from rainband.supervisor.processes import environment
-
-    return list(warn_of_variables(read, supervisors, by_default=environment(dict.fromkeys(read, ""))))

@@ -66,10 +66,9 @@ def submit(
 
 def log_upload_warnings(control: Control, topology: Topology, project: Path | str | None = None) -> None:
     """Log the code and the environment variables that workers will lack."""
-    from rainband.packaging.bundle import project_of
     from rainband.packaging.upload_check import UploadCheck, warn_of_variables
 
-    check = UploadCheck(topology, project_of(topology) if project is None else Path(project))
+    check = UploadCheck(topology, project)
     variables = check.find_variables()
     supervisors = expect(control.call(GetCluster()), ClusterSummary).supervisors if variables else ()
     for warning in (*check.warn_of_code(), *warn_of_variables(variables, supervisors)):

@@ -9,18 +9,16 @@ from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from importlib.util import resolve_name
 from pathlib import Path
-from typing import Any
 
 from rainband.config.settings import Config
-from rainband.packaging.bundle import list_code
-from rainband.packaging.imports import worker_imports
+from rainband.packaging.bundle import list_code, project_of
+from rainband.packaging.imports import PACKAGES, find_outermost, is_packaged, worker_imports
 from rainband.packaging.located import is_installed, is_taken
-from rainband.packaging.packages import PACKAGES, find_outermost, is_packaged
 from rainband.packaging.requirements import list_built_wheels, package_in
 from rainband.packaging.source_scan import SourceScan, scan_source
 from rainband.records.statistics import SupervisorSummary
 from rainband.topology.graph import Topology
-from rainband.topology.module_files import find_module
+from rainband.topology.job_files import find_module
 from rainband.topology.secrets import ENV_PREFIX
 
 DOTENV_FILE = re.compile(r"[\w./-]*\.env(\.\w+)*")
@@ -31,9 +29,9 @@ DOTENV_NAME = re.compile(r"""^[ \t]*(?:export +)?(\w+)[ \t]*=[ \t]*(?:"(?:\\[\s\
 class UploadCheck:
     """Follows the imports of a topology through the user's modules, without running any."""
 
-    def __init__(self, topology: Topology, project: Path | None) -> None:
+    def __init__(self, topology: Topology, project: Path | str | None) -> None:
         self._plan = topology.plan
-        self._files, self._folders = list_code(topology, project)
+        self._files, self._folders = list_code(topology, Path(project) if project else project_of(topology))
         self._modules: dict[str, tuple[Path, SourceScan]] = {}
         self._seen = {"", "__mp_main__"}
         self._roots = {*topology.modules(), *topology._imported_modules(), *worker_imports(self._plan)}
@@ -88,8 +86,7 @@ class UploadCheck:
         variables: set[str] = set()
         provided: set[str] = set()
         for name, (path, scan) in self._modules.items():
-            models = _find_settings_classes(name)
-            fields = {field.lower() for field in scan.fields.union(*map(_list_variables_of, models))}
+            fields = {field.lower() for field in scan.fields.union(_list_settings_fields(name))}
             variables |= {key for key in os.environ if {key.lower(), key.lower().partition("__")[0]} & fields}
             variables |= scan.list_variables(name not in self._by_value) & os.environ.keys()
             if name not in self._by_value:
@@ -104,16 +101,13 @@ class UploadCheck:
         return variables - provided
 
 
-def _find_settings_classes(module: str) -> list[Any]:
+def _list_settings_fields(module: str) -> Iterator[str]:
     base = getattr(sys.modules.get("pydantic_settings"), "BaseSettings", None)
     values = list(getattr(sys.modules.get(module), "__dict__", {}).values())
-    return [value for value in values if issubclass(type(value), type) and base in value.__mro__]
-
-
-def _list_variables_of(model: Any) -> Iterator[str]:
-    for name, field in model.model_fields.items():
-        alias = field.validation_alias or model.model_config.get("env_prefix", "") + name
-        yield from (getattr(choice, "path", [choice])[0] for choice in getattr(alias, "choices", [alias]))
+    for model in [value for value in values if issubclass(type(value), type) and base in value.__mro__]:
+        for name, field in model.model_fields.items():
+            alias = field.validation_alias or model.model_config.get("env_prefix", "") + name
+            yield from (getattr(choice, "path", [choice])[0] for choice in getattr(alias, "choices", [alias]))
 
 
 def warn_of_variables(

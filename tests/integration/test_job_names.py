@@ -75,7 +75,7 @@ def start(tmp_path, monkeypatch):
         module.__file__ = str(file)
         with monkeypatch.context() as patch, LocalCluster(state=tmp_path / "state") as cluster:
             patch.setitem(sys.modules, name, module)
-            exec(compile(file.read_text(), file, "exec"), vars(module))  # noqa: S102
+            exec(compile(file.read_text(), file, "exec"), vars(module))
             if not has_names:
                 module.topology.plan = msgspec.structs.replace(module.topology.plan, job_files=msgspec.UNSET)
             running = cluster.submit(module.topology)

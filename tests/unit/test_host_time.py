@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from rainband.logs.host_time import HostTime
+from rainband.worker.process.own_log import HostTime
 
 JANUARY, JULY = 1_704_067_200, 1_719_792_000
 

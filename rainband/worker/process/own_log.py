@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import logging
+import os
 import sys
 from collections.abc import Callable
+from contextlib import suppress
+from datetime import datetime
 from typing import Any
+from zoneinfo import ZoneInfo
 
-from rainband.logs.host_time import HostTime
+from rainband.clock import SystemClock
 from rainband.logs.lines import STREAMS, TEXT, USER_ERRORS, JsonFormat, LineHandler, Origin, PrintedLines
 from rainband.worker.process.logfile import LogFile
 
@@ -57,3 +61,22 @@ class OwnLog:
             own.setLevel(logging.INFO)
         # The user's handlers get our lines too, unless they would write them into the same log a second time.
         own.propagate = all(getattr(one, "stream", None) not in (sys.stdout, sys.stderr) for one in root.handlers)
+
+
+class HostTime:
+    """A log `converter` that keeps the host's zone, in which supervisors read logs, if a job sets another `TZ`."""
+
+    def __init__(self) -> None:
+        self._setting = os.environ.get("TZ")
+        self._zone = datetime.fromtimestamp(SystemClock().wall()).astimezone().tzinfo  # for a zone without a file
+        name = os.environ.get("TZ", "/etc/localtime").removeprefix(":")
+        with suppress(OSError, ValueError, KeyError):
+            if os.path.isabs(name):
+                with open(name, "rb") as file:
+                    self._zone = ZoneInfo.from_file(file)
+            else:
+                self._zone = ZoneInfo(name)
+
+    def __call__(self, at: Any) -> Any:
+        zone = None if os.environ.get("TZ") == self._setting else self._zone
+        return datetime.fromtimestamp(at, zone).timetuple()
