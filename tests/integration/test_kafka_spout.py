@@ -486,8 +486,8 @@ def test_a_deploy_continues_behind_an_end_and_reports_that_it_ignores_start(brok
 
 
 @pytest.mark.parametrize("has_state", [True, False])
-def test_items_survive_a_kill(broker, cluster, has_state):
+def test_items_survive_a_kill(broker, cluster, tmp_path, has_state):
     topic = Topic(broker)
     spout = topic.spout((), of=notes.Note, format=EVENTS, metadata=["offset"])
-    check_items(cluster, spout, lambda body: topic.send([body, None]), has_state, replays=True)
+    check_items(cluster, tmp_path, spout, lambda body: topic.send([body, None]), has_state, replays=True)
     assert [row[0] for row in read_bounded(spout)] == list(range(1201))

@@ -8,25 +8,29 @@ from rainband import Bolt
 from rainband.formats import Json
 
 EVENTS = Json(each="events", envelope=["text"])
-SEEN = []
 
 
-class Stateless(Bolt):
+class WriteIds(Bolt):
+    def __init__(self, path):
+        self.path = path
+
     def execute(self, tup):
-        SEEN.append(tup.values)
+        with self.path.open("a") as file:
+            file.write(f"{tup[0]}\n")
 
 
 def message(ids, text="a", **options):
     return json.dumps({"events": [{"id": value} for value in ids], "text": text}, **options)
 
 
-def check_items(cluster, spout, send, has_state, replays=False):
+def check_items(cluster, folder, spout, send, has_state, replays=False):
     """Kill the worker while items are in flight. `send` takes a message, which has more items than a batch."""
-    SEEN.clear()
-    running = cluster.submit(keeping(spout, bolt=None if has_state else Stateless()))
+    path = folder / "ids"
+    path.touch()
+    running = cluster.submit(keeping(spout, bolt=None if has_state else WriteIds(path)))
 
     def ids():
-        return [row[0] for row in (kept(running) if has_state else list(SEEN))]
+        return [row[0] for row in kept(running)] if has_state else list(map(int, path.read_text().split()))
 
     send(message([0, "bad", 1]).encode())
     until(ids, running.errors)

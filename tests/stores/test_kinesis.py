@@ -1,6 +1,7 @@
 """Kinesis in clusters, against a mock. `quick/test_kinesis.py` has the shorter tests."""
 
 import time
+from functools import partial
 
 import pytest
 
@@ -129,9 +130,10 @@ def test_each_row_counts_once_and_in_the_order_of_its_key(kinesis):
 
 
 @pytest.mark.parametrize("has_state", [True, False])
-def test_items_survive_a_kill(kinesis, has_state):
+def test_items_survive_a_kill(kinesis, tmp_path, has_state):
     name = kinesis.create()
     stream = kinesis.stream(name)
     with LocalCluster(secrets=SECRETS) as cluster:
         spout = spout_of(kinesis, name, format=EVENTS)
-        check_items(cluster, spout, lambda body: stream.put_record("key", "", body), has_state, replays=True)
+        send = partial(stream.put_record, "key", "")
+        check_items(cluster, tmp_path, spout, send, has_state, replays=True)

@@ -375,7 +375,7 @@ def test_all_three_are_connectors_of_sql(start, tmp_path):
 
 
 @pytest.mark.parametrize("has_state", [True, False])
-def test_items_survive_a_kill(start, cluster, has_state):
+def test_items_survive_a_kill(start, cluster, tmp_path, has_state):
     sent = []
 
     def script(number, request):
@@ -384,7 +384,7 @@ def test_items_survive_a_kill(start, cluster, has_state):
         return [HEAD, b"retry: 20\n\n", *events[int(last[1]) if last else 0 :]]
 
     spout = SseSpout(start(script, is_http=True).url, of=Note, format=EVENTS)
-    check_items(cluster, spout, sent.append, has_state, replays=True)
+    check_items(cluster, tmp_path, spout, sent.append, has_state, replays=True)
 
 
 def test_items_of_a_socket_and_a_websocket(start):

@@ -513,6 +513,7 @@ def test_a_hung_node_is_passed_and_then_tried_last(server, monkeypatch):
 
 
 @pytest.mark.parametrize("has_state", [True, False])
-def test_items_survive_a_kill(server, cluster, has_state):
+def test_items_survive_a_kill(server, cluster, tmp_path, has_state):
     stream = Stream(server)
-    check_items(cluster, stream.spout(format=EVENTS), lambda body: stream.send([body]), has_state, replays=True)
+    spout = stream.spout(format=EVENTS)
+    check_items(cluster, tmp_path, spout, lambda body: stream.send([body]), has_state, replays=True)

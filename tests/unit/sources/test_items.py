@@ -12,10 +12,10 @@ from typing import Any
 import pytest
 
 from kit.connectors import reading
-from kit.items import EVENTS, SEEN, Stateless, message
+from kit.items import EVENTS, message
 from kit.notes import Note
 from kit.reading import Keep, keeping, kept, read
-from rainband import LocalCluster, UsageError, as_model, drive_topology
+from rainband import Bolt, LocalCluster, UsageError, as_model, drive_topology
 from rainband.errors import Refused
 from rainband.formats import Decoder, Fields, Json
 from rainband.formats.splitting import JsonSplitter
@@ -24,6 +24,14 @@ from rainband.sources import FileSpout, IterableSpout, KafkaSpout, RedisStreamSp
 
 A, B = message([1, 2]), message([3], "b")
 ROWS = [(1, "a"), (2, "a"), (3, "b")]
+SEEN = []
+
+
+class Stateless(Bolt):
+    def execute(self, tup):
+        SEEN.append(tup.values)
+
+
 with_and_without_state = pytest.mark.parametrize("bolt", [None, Stateless()])
 
 
