@@ -12,6 +12,7 @@ since the last transaction (librdkafka's issues 5456 and 5511). Such a producer 
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
@@ -32,8 +33,9 @@ TRANSACTION_MS = 60_000  # librdkafka's transaction.timeout.ms
 ABORT_S = 5.0
 OFFSETS_S = 10.0  # after this timeout the next attempt gets TIMEOUT_S, in case the broker is only slow
 POLL_S = 0.1
+LIBRARY_VERSION = tuple(map(int, re.findall(r"\d+", str(libversion()))[:2]))  # 2.12.0 returns text, not a tuple
 # A producer that bootstraps again forgets its brokers, and would have to be abandoned. Older versions lack the setting.
-NO_REBOOTSTRAP = {"metadata.recovery.strategy": "none"} if libversion()[1] >= 0x020B0000 else {}
+NO_REBOOTSTRAP = {"metadata.recovery.strategy": "none"} if LIBRARY_VERSION >= (2, 11) else {}
 ROW_ERRORS = {
     KafkaError.MSG_SIZE_TOO_LARGE: "larger than the setting message.max.bytes, or than the topic's max.message.bytes",
     KafkaError.RECORD_LIST_TOO_LARGE: "larger than the topic's segment.bytes",

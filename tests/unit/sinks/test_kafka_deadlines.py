@@ -1,7 +1,7 @@
 """No call of the Kafka client can block a sink for ever."""
 
 import threading
-from concurrent.futures import wait
+from concurrent.futures import Future, wait
 
 import pytest
 
@@ -69,3 +69,14 @@ def test_a_call_that_never_returns_fails_the_write_and_the_retry_succeeds(monkey
     finally:
         client.release.set()
     assert client.calls[-1] == ("flush" if blocked == "commit" else "commit_transaction")
+
+
+@pytest.mark.parametrize(
+    ("code", "megabytes"), [("_UNSUPPORTED_FEATURE", 1), ("TOPIC_AUTHORIZATION_FAILED", 1), ("_TIMED_OUT", 100)]
+)
+def test_a_broker_that_cannot_tell_its_limit_gets_no_row_on_which_it_would_hang_up(code, megabytes):
+    from rainband.sinks.kafka.topics import _rules_in
+
+    answer = Future()
+    answer.set_exception(kafka.KafkaException(kafka.KafkaError(getattr(kafka.KafkaError, code))))
+    assert _rules_in(answer).bytes_max == megabytes * 1_000_000
