@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
 from typing import Any
 from urllib.parse import parse_qsl, unquote, unquote_to_bytes
@@ -32,6 +32,7 @@ class MySqlAddress(Address):
     def tls_for(self, server: Server) -> dict[str, str] | None:
         """The files from `tls` and from the URL, or None if TLS is optional. Raises UsageError."""
         options = dict(parse_qsl(server.parts.query))
+        refuse_ssl_mode(self.who, options)
         if options.keys() - {*TLS_OPTIONS, "charset"}:
             raise UsageError(f"{self.who}: its URL has an unknown option", "Remove it. To require TLS, pass tls=")
         files = {name: options[option] for option, name in TLS_OPTIONS.items() if option in options}
@@ -112,6 +113,14 @@ class Connection:
     def close(self) -> None:
         with suppress(Exception):  # the client has closed a broken connection already
             self.client.close()
+
+
+def refuse_ssl_mode(who: str, options: Iterable[str]) -> None:
+    """Raise UsageError for the option of MySQL's own clients, since a connection that ignored it could be weaker."""
+    for option in options:
+        if option.lower() in ("ssl-mode", "ssl_mode", "sslmode"):
+            fix = "To require TLS and verify the server, replace it with ssl_ca=FILE, your provider's CA certificate"
+            raise UsageError(f"{who}: its URL has {option}, an unknown option for this driver", fix)
 
 
 def quoted(name: str) -> str:

@@ -70,6 +70,9 @@ class Table:
         columns = [sql.Column(name, types[name], primary_key=name in self.key, autoincrement=False) for name in types]
         return sql.Table(self.name, sql.MetaData(), *columns, schema=self.schema, comment=OWN)
 
+    def add_required_key(self, engine: Engine, definition: sql.Table) -> None:
+        """Give a new table without a key a hidden one, if the server demands that."""
+
     def read(self, connection: Connection) -> None:
         """Read the definition, if its owner or another task has altered it."""
         if not self.columns:

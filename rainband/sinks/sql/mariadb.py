@@ -9,7 +9,7 @@ from datetime import timedelta
 from typing import Any, ClassVar
 
 import sqlalchemy as sql
-from sqlalchemy import Connection
+from sqlalchemy import Connection, Engine
 from sqlalchemy.dialects import mysql
 
 from rainband.formats import text_of
@@ -19,6 +19,11 @@ from rainband.sinks.sql.columns import Column, Kind
 from rainband.sinks.sql.database import OWN, Table
 
 KEY_BYTES_MAX = 3072
+# In ANSI mode, SHOW CREATE TABLE leaves the comment out.
+COMMENT = sql.text("""SELECT table_comment FROM information_schema.tables
+    WHERE table_schema = coalesce(:schema, database()) AND table_name = :name""")
+KEY_DEMANDS = """SHOW VARIABLES
+    WHERE Variable_name IN ('sql_require_primary_key', 'innodb_force_primary_key') AND Value = 'ON'"""
 DURATION = re.compile(r"(2[4-9]|[3-9]\d|\d{3}):(\d\d):([\d.]+)")
 # Errors about a row that drivers do not class as such: a bad time, no default, a bad geometry, no partition, SIGNAL in
 # a trigger, out of range, bad JSON, and CHECK in MySQL and in MariaDB.
@@ -86,6 +91,15 @@ class MariaSet(MariaEnum):
         return ",".join([self.member(item, self.sql_type.values) for item in items])
 
 
+class RowId(sql.types.UserDefinedType[int]):
+    """The type of a generated primary key that `SELECT *` does not show."""
+
+    cache_ok = True
+
+    def get_col_spec(self, **options: Any) -> str:
+        return "BIGINT UNSIGNED AUTO_INCREMENT INVISIBLE"
+
+
 class MariaTable(Table):
     TYPES: ClassVar = Table.TYPES | {
         Kind.DECIMAL: sql.Numeric(65, 30), Kind.BYTES: mysql.LONGBLOB(), Kind.TIMESTAMP: mysql.DATETIME(fsp=6),
@@ -107,6 +121,12 @@ class MariaTable(Table):
         exact = "utf8mb4_nopad_bin" if getattr(self.dialect, "is_mariadb", False) else "utf8mb4_0900_bin"
         return mysql.VARCHAR(KEY_BYTES_MAX // 4 // len(self.key), charset="utf8mb4", collation=exact)
 
+    def add_required_key(self, engine: Engine, definition: sql.Table) -> None:
+        if not self.key:
+            with engine.connect() as connection:
+                if connection.exec_driver_sql(KEY_DEMANDS).first():
+                    definition.append_column(sql.Column("rainband_row_id", RowId(), primary_key=True))
+
     def reflected_columns(self, connection: Connection) -> list[Any]:
         # SQLAlchemy leaves the escapes in names with special characters.
         names = connection.exec_driver_sql(f"SHOW COLUMNS FROM {self.quoted}").scalars().all()
@@ -118,7 +138,7 @@ class MariaTable(Table):
 
     def reflect(self, connection: Connection) -> None:
         super().reflect(connection)
-        self.is_own = OWN in (sql.inspect(connection).get_table_comment(self.name, self.schema)["text"] or "")
+        self.is_own = OWN in (connection.execute(COMMENT, {"schema": self.schema, "name": self.name}).scalar() or "")
         indexes: dict[str, set[str]] = {}
         for part in connection.exec_driver_sql(f"SHOW INDEX FROM {self.quoted} WHERE NOT Non_unique"):
             # An index on the beginning of a column also finds other keys, so it must not equal the key.

@@ -38,7 +38,9 @@ class TableShaper:
                 connection.exec_driver_sql("CREATE EXTENSION IF NOT EXISTS vector")
         guesses = self._guesses(changes, self.annotated)
         types = {name: self._new_column(name, guess).sql_type for name, guess in guesses.items()}
-        create_missing(engine, self.table.definition(types))
+        definition = self.table.definition(types)
+        self.table.add_required_key(engine, definition)
+        create_missing(engine, definition)
 
     def alterations(self, connection: Connection, changes: Sequence[Change]) -> list[Column]:
         """The columns to add or to widen."""

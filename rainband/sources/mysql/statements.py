@@ -15,7 +15,7 @@ NAME = r"`(?:[^`]|``)+`|\"(?:[^\"\\]|\\.|\"\")*\"|[\w$\x80-\uffff]+"
 # The contents of /*!50100 ... */ are executed, so only its markers are skipped.
 SKIPPED = r"'(?:[^'\\]|\\.)*'|/\*M?!\d*|/\*.*?\*/|(?:--\s|#)[^\n]*"
 TOKEN = re.compile(rf"{SKIPPED}|(?:({NAME})\s*\.\s*)?({NAME}|[(),])", re.DOTALL)
-FILLERS = {"IF", "NOT", "EXISTS", "COLUMN", "LOW_PRIORITY", "HIGH_PRIORITY", "DELAYED", "INTO"}  # all are reserved
+FILLERS = {"IF", "NOT", "EXISTS", "COLUMN", "LOW_PRIORITY", "HIGH_PRIORITY", "DELAYED", "INTO", "FROM"}  # all reserved
 NOT_COLUMNS = {"INDEX", "KEY", "PRIMARY", "UNIQUE", "FULLTEXT", "SPATIAL", "FOREIGN", "CONSTRAINT", "CHECK"}
 NOT_COLUMNS |= {"PARTITION"}
 REWRITES = {(verb, "PARTITION") for verb in ("DROP", "TRUNCATE", "EXCHANGE", "CONVERT", "DISCARD", "IMPORT")}

@@ -177,6 +177,7 @@ def test_random_damage_gives_only_a_clear_error_or_well_formed_changes(recording
         ("DROP VIEW t", ""),
         ("CREATE OR REPLACE TABLE t LIKE u", "t DROPPED"),
         ("CREATE TABLE IF NOT EXISTS t (id INT REFERENCES u (id))", "t ALTERED"),
+        ("DELETE FROM t WHERE name = 'x'", "t WRITTEN"),
         ("CREATE TABLE t SELECT * FROM u", "t WRITTEN"),
         ("CREATE DEFINER=`a`@`b` TRIGGER x AFTER INSERT ON t FOR EACH ROW DELETE FROM t", ""),
         ("RENAME TABLE t TO old, u TO t", "old REPLACED, t REPLACED, u DROPPED"),
@@ -268,7 +269,8 @@ def test_a_position_of_mariadb_has_one_gtid_for_each_domain():
     [
         ({}, "needs either url= or secret="),
         ({"url": "postgresql://host/shop"}, "cannot parse its URL"),
-        ({"url": "mysql://host/shop?ssl-mode=REQUIRED"}, "unknown option"),
+        ({"url": "mysql://host/shop?ssl-mode=REQUIRED"}, "replace it with ssl_ca"),
+        ({"url": "mysql://host/shop?colour=red"}, "unknown option"),
         ({"secret": "shop", "tls": True}, "tls is True"),
         ({"secret": "shop", "snapshot": "false"}, "snapshot is 'false'"),
         ({"secret": "shop", "metadata": ["lsn"]}, "metadata is"),
