@@ -36,14 +36,14 @@ def fetch_jars(cache: Path, *artifacts: str) -> str:
     return f"{jars}/*"
 
 
-def fetch_zip(folder: Path, artifact: str) -> Path:
+def fetch_zip(folder: Path, artifact: str, packaging: str = "zip") -> Path:
     """Unpack an artifact such as `group:name:version` into `folder`, unless that exists. Raises Unavailable."""
     if not folder.is_dir():
         _check_programs()
         folder.parent.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory() as temporary:
-            _run_maven(f"{PLUGIN}:copy", f"-Dartifact={artifact}:zip", f"-DoutputDirectory={temporary}")
-            shutil.unpack_archive(next(Path(temporary).glob("*.zip")), Path(temporary, "unpacked"))
+            _run_maven(f"{PLUGIN}:copy", f"-Dartifact={artifact}:{packaging}", f"-DoutputDirectory={temporary}")
+            shutil.unpack_archive(next(Path(temporary).iterdir()), Path(temporary, "unpacked"))
             shutil.move(Path(temporary, "unpacked"), folder)
     return folder
 

@@ -1,9 +1,10 @@
-"""One node of OpenSearch or Elasticsearch, without logins. Both are fetched on their first use."""
+"""One node of OpenSearch or Elasticsearch. Both are fetched on their first use."""
 
 from __future__ import annotations
 
 import os
 import shutil
+import ssl
 import subprocess
 import time
 from pathlib import Path
@@ -13,13 +14,14 @@ import psutil
 
 from servers import Unavailable, free_port
 from servers.conda import conda_program
-from servers.daemon import ServerProcess, program, wait_for_port
+from servers.daemon import ServerProcess, certificate, program, wait_for_port
 from servers.maven import SERVERS, fetch_zip
 
 # They refuse to run as root, and the user nobody cannot reach root's home.
 USER = "nobody" if os.geteuid() == 0 else None
 CACHE = Path("/var/tmp/rainband-search") if USER else SERVERS
 OPENSEARCH_VERSION = "3.5.0"
+SECURE_VERSION = "2.19.1"  # Maven has no security plugin for the version above
 ELASTICSEARCH_VERSION = "8.19.0"
 REQUEST_BYTES_MAX = 6 << 20
 
@@ -73,8 +75,12 @@ class SearchServer(ServerProcess):
                 stderr=file,
             )
         wait_for_port(self.port, self.process, log)
-        while httpx.get(f"{self.url}/_cluster/health?wait_for_status=yellow", timeout=90).status_code != 200:
+        while self.ask("GET", "/_cluster/health?wait_for_status=yellow").status_code != 200:
             time.sleep(0.2)
+
+    def ask(self, method: str, path: str, body: object = None) -> httpx.Response:
+        """Send a request with all rights."""
+        return httpx.request(method, self.url + path, json=body, timeout=90)
 
     def kill(self) -> None:
         """Elasticsearch's server is a child of its launcher."""
@@ -96,6 +102,35 @@ class OpenSearch(SearchServer):
             raise Unavailable("the opensearch on the PATH is not conda-forge's")
         fetch_zip(home / "plugins/opensearch-knn", f"org.opensearch.plugin:opensearch-knn:{OPENSEARCH_VERSION}.0")
         super().__init__("opensearch", "OPENSEARCH", home, prefix / "lib/jvm")
+
+
+class SecureOpenSearch(SearchServer):
+    """OpenSearch with TLS, and with the security plugin and its sample users. `cert` is its certificate."""
+
+    def __init__(self) -> None:
+        prefix = Path(conda_program("opensearch", "opensearch", SECURE_VERSION, CACHE, prefers_path=False)).parents[1]
+        home = prefix / "libexec/opensearch"
+        artifact = f"org.opensearch.plugin:opensearch-security:{SECURE_VERSION}.0"
+        plugin = fetch_zip(home / "plugins/opensearch-security", artifact)
+        settings = [
+            "allow_default_init_securityindex=true",
+            "restapi.roles_enabled=all_access",
+            "ssl.http.enabled=true",
+        ]
+        files = {"pemcert": "server.crt", "pemtrustedcas": "server.crt", "pemkey": "server.key"}
+        settings += [f"ssl.{layer}.{name}_filepath={files[name]}" for layer in ("transport", "http") for name in files]
+        java = Path(program("java", "default-jre-headless")).resolve().parents[1]  # the package's own is too new
+        super().__init__("opensearch", "OPENSEARCH", home, java, *[f"plugins.security.{line}" for line in settings])
+        self.url = self.url.replace("http", "https")
+        config = self.directory / "config"
+        self.cert, _ = certificate(config)
+        shutil.copytree(plugin / "config", config / "opensearch-security")
+        if USER:
+            subprocess.run(["chown", "-R", USER, config], check=True)
+
+    def ask(self, method: str, path: str, body: object = None) -> httpx.Response:
+        trust = ssl.create_default_context(cafile=self.cert)
+        return httpx.request(method, self.url + path, json=body, timeout=90, auth=("admin", "admin"), verify=trust)
 
 
 class Elasticsearch(SearchServer):

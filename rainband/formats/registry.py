@@ -6,6 +6,7 @@ A registry that is unreachable, refuses or lacks its credentials raises Connecti
 from __future__ import annotations
 
 import re
+import weakref
 from collections.abc import Callable, Iterator
 from functools import partial
 from importlib import import_module
@@ -118,6 +119,7 @@ class Registry:
                 if format.tls and "ssl.key.password" not in settings:
                     server.tls_context()
         client = self.client_class(settings)
+        weakref.finalize(client, client._rest_client.session.close).atexit = False  # nobody closes a decoder
         for name in filter(REQUEST_METHOD.match, dir(client)):
             setattr(client, name, partial(self._request, getattr(client, name)))
         if self.client is not None:

@@ -59,6 +59,7 @@ class BoundedReader(Reader):
         source.left -= len(records)
         self.position, self.ended = inner.position, inner.ended or source.left <= 0
         self.has_unread = not self.ended  # a slow server must not let event time go on without its rows
+        self.outage_reason = inner.outage_reason
         return records
 
     def lag(self) -> int | None:

@@ -9,6 +9,7 @@ import pytest
 from servers.brokers import Mosquitto, Nats, RabbitMq, Redis
 from servers.cassandra import Cassandra
 from servers.hdfs import MiniHdfs
+from servers.minio import Minio
 from servers.mongodb import MongoDb
 from servers.mysql import BinlogMariaDb
 from servers.postgres import LogicalPostgres
@@ -154,6 +155,12 @@ def test_cassandra(tmp_path):
     with running(Cassandra) as server:
         server.session.execute(statement_of("cassandra", "cql"))
         follow("cassandra", tmp_path, "cassandra://localhost/shop", server.url)
+
+
+def test_buckets(tmp_path):
+    with running(Minio) as server:
+        follow("buckets", tmp_path, "s3://lake", server.url, server.client_environment())
+        assert list(server.directory.glob("data/*/trips/*.json*"))
 
 
 @long

@@ -1,6 +1,5 @@
 """References, passwords and certificates of a schema registry."""
 
-import json
 from types import SimpleNamespace
 
 import pytest
@@ -8,43 +7,20 @@ from servers.daemon import certificate
 
 from kit.queries import topology_of
 from kit.registry import Registry
+from kit.registry_contract import RegistryContract, record, register
 from kit.sinks import tuples
 from rainband import UsageError
 from rainband.connections import freshness
-from rainband.formats import Avro, Decoder, Fields, Json, MessageEncoder
+from rainband.formats import Avro, Decoder, Fields, MessageEncoder
 
 pytestmark = pytest.mark.slow
 
 
-def record(name, **fields):
-    return {"type": "record", "name": name, "fields": [{"name": key, "type": kind} for key, kind in fields.items()]}
-
-
-def register(registry, subject, schema, *needs):
-    references = [{"name": name, "subject": name, "version": 1} for name in needs]
-    registry.answer(f"/subjects/{subject}/versions", {"schema": json.dumps(schema), "references": references})
-
-
-def test_references_may_be_nested_shared_and_in_a_union():
-    with Registry() as registry:
-        register(registry, "shop.Money", record("shop.Money", amount="float"))
-        register(registry, "shop.Item", record("shop.Item", price="Money"), "shop.Money")
-        register(registry, "shop.Cart", record("shop.Cart", item="Item", tip="Money"), "shop.Item", "shop.Money")
-        register(registry, "events-value", ["shop.Item", "shop.Cart"], "shop.Item", "shop.Cart")
-        format = Avro(registry=registry.url)
-        encode = MessageEncoder(format, "events", ["key"]).encode
-        messages = encode(tuples("key item tip", [[1, {"price": {"amount": 2}}, {"amount": 0.1}]]))
-        assert Decoder(Fields(["tip"]), format).decode(messages) == [({"amount": pytest.approx(0.1)},)]
-        with pytest.raises(ValueError, match="'unit' is not in the schema"):
-            encode(tuples("price", [[{"amount": 1, "unit": "EUR"}]]))
-
-
-@pytest.mark.parametrize("is_open", [True, False])
-def test_only_a_closed_json_schema_leaves_the_key_out(is_open):
-    with Registry() as registry:
-        register(registry, "t-value", {"title": "Row", "properties": {"n": {}}, "additionalProperties": is_open})
-        (message,) = MessageEncoder(Json(registry=registry.url), "t", ["key"]).encode(tuples("key n", [[1, 2]]))
-    assert ("key" in json.loads(message[5:])) is is_open
+class TestContract(RegistryContract):
+    @pytest.fixture
+    def registry(self):
+        with Registry() as registry:
+            yield registry
 
 
 @pytest.mark.parametrize("form", ["ann:{}", "basic.auth.user.info = ann:{}\n", "https://ann:{}@127.0.0.1:{}"])

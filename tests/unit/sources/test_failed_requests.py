@@ -234,6 +234,8 @@ def test_only_a_404_deletes_a_file_on_a_web_server(tmp_path, pattern):
         status = 503
         with pytest.raises(OSError, match="503"):
             files.matching()
+        with pytest.raises(UsageError, match="503"):
+            FileSpout(files.patterns)
         status = 404
         assert files.matching() == []
         server.shutdown()
