@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import IO, Any
+from typing import IO, Any, cast
 
 from rainband.buckets import has_buckets
 from rainband.sources.files.streams import is_damage
@@ -25,8 +25,7 @@ def open_remote(system: Any, path: str) -> IO[bytes]:
         file.content_encoding = _disable_decoding(system, file)
     if hasattr(file, "cache"):  # other files are local copies
         file.read = partial(_download, path, file.read)
-    opened: IO[bytes] = file
-    return opened
+    return cast(IO[bytes], file)
 
 
 def raise_unless_missing(error: FileNotFoundError) -> None:
@@ -52,10 +51,8 @@ class RequestFailed(OSError):
 def _download(path: str, read: Callable[..., bytes], *size: int) -> bytes:
     try:
         return read(*size)
-    except (FileNotFoundError, MemoryError):
-        raise
     except Exception as error:  # each driver raises its own errors
-        if isinstance(error, OSError) and not is_damage(error):
+        if isinstance(error, OSError | MemoryError) and not is_damage(error):
             raise
         raise name_failure(f"cannot download {path}", error) from error
 

@@ -122,10 +122,7 @@ class Tracker:
         self.since[path_of(name)] = min(position.changed_at, self.since.get(path_of(name), inf))
 
     def update(self, matching: list[Entry], beside: list[Entry], unlisted: Collection[str] = ()) -> None:
-        """Find each known file again, and add those that are new. `beside` are files that they may have become.
-
-        The partitions in `unlisted` stay as they are.
-        """
+        """Find the known files again, also among those `beside`, and add new ones. The `unlisted` stay as they are."""
         listing = Listing([*beside, *matching], self.head_of)
         known = [file for file in self.files.values() if not file.is_gone and file.name not in unlisted]
         self._find([file for file in known if file.position.head_size], listing)
