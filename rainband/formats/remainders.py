@@ -26,7 +26,8 @@ class RemainderWriter:
         self.is_pydantic = family_of(model) == PYDANTIC
         self.has_only_fields = self.is_pydantic and not has_code(model) and model.model_config.get("extra") != "allow"
         self.names = frozenset(field_names(model))
-        self.of_unset = lru_cache(4096)(lambda unset: write_header(self.name, unset))
+        # Rows with the same unset fields share their `__dict__`, which spares the garbage collector.
+        self.of_unset = lru_cache(4096)(lambda unset: {"remainder": write_header(self.name, unset)})
 
     def write(self, made: Any, row: Mapping[str, Any] | None = None, has_lost_input: bool = False) -> str | bytes:
         """Return the remainder of `made`. `row` is needed unless it has exactly the instance's fields."""
