@@ -56,7 +56,8 @@ def run(builder, check_values=True, config=None):
         return [report for report in running.errors() if "planned" not in report.error]
 
 
-@pytest.mark.parametrize("check_values", [False, pytest.param(True, marks=pytest.mark.slow)])
+@pytest.mark.slow
+@pytest.mark.parametrize("check_values", [False, True])
 @pytest.mark.parametrize("build", SITUATIONS)
 def test_no_other_code_sees_a_change(build, check_values, tmp_path):
     assert run(Job(tmp_path, build).builder, check_values) == []
