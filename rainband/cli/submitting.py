@@ -38,8 +38,8 @@ from rainband.config.settings import Config
 from rainband.errors import NotReached, Refused, TopologyNotFound, UsageError
 from rainband.packaging.bundle import project_of
 from rainband.packaging.environment import recording_variables
-from rainband.packaging.imports import PACKAGES, list_package_files
 from rainband.packaging.left_behind import modules_left_behind, recording_imports
+from rainband.packaging.packages import PACKAGES, list_package_files
 from rainband.packaging.upload_check import UploadCheck, warn_of_variables
 from rainband.records.checkpoints import EVERYTHING
 from rainband.records.deploys import Submission

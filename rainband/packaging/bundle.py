@@ -28,8 +28,8 @@ import msgspec
 
 from rainband.config.settings import Config
 from rainband.errors import InvalidTopology, UsageError, VersionMismatch
-from rainband.packaging import imports
-from rainband.packaging.imports import PACKAGES, WORKER_IMPORTS, is_packaged, worker_imports
+from rainband.packaging.imports import WORKER_IMPORTS, worker_imports
+from rainband.packaging.packages import PACKAGES, PACKAGES_FOLDER, is_packaged, list_package_files
 from rainband.topology import advice
 from rainband.topology.plan import ComponentPlan, Plan, StreamPlan
 from rainband.topology.streams import DEAD_LETTERS, LATE, with_key_fields
@@ -106,8 +106,8 @@ def list_code(topology: Topology, project: Path | None) -> tuple[dict[str, Path]
 
     files = dict(project_files(project)) if project else {}
     folders = import_folders(project, files) if project else []
-    if packaged := imports.list_package_files(topology.plan):
-        folders.append(imports.PACKAGES_FOLDER)
+    if packaged := list_package_files(topology.plan):
+        folders.append(PACKAGES_FOLDER)
     if len(files) + len(packaged) > FILES_MAX:
         raise UsageError(f"with {PACKAGES}, the upload has more than {FILES_MAX:,} files", ELSEWHERE)
     return files | packaged, folders

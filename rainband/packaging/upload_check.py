@@ -12,13 +12,14 @@ from pathlib import Path
 
 from rainband.config.settings import Config
 from rainband.packaging.bundle import list_code, project_of
-from rainband.packaging.imports import PACKAGES, find_outermost, is_packaged, worker_imports
+from rainband.packaging.imports import worker_imports
 from rainband.packaging.located import is_installed, is_taken
+from rainband.packaging.packages import PACKAGES, find_outermost, is_packaged
 from rainband.packaging.requirements import list_built_wheels, package_in
 from rainband.packaging.source_scan import SourceScan, scan_source
 from rainband.records.statistics import SupervisorSummary
 from rainband.topology.graph import Topology
-from rainband.topology.job_files import find_module
+from rainband.topology.module_files import find_module
 from rainband.topology.secrets import ENV_PREFIX
 
 DOTENV_FILE = re.compile(r"[\w./-]*\.env(\.\w+)*")

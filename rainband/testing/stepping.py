@@ -1,15 +1,13 @@
-"""Tells a test when a step is over, and how far its clock may jump."""
+"""Tells `drive_topology` when a step is over, and how far its clock may jump."""
 
 from __future__ import annotations
 
-import threading
-from collections.abc import Collection, Container, Iterator
+from collections.abc import Collection, Iterator
 from math import inf
 
 from rainband.local.engine import Engine
 from rainband.testing.rows import stop_waiting_for_batches
 from rainband.topology.stateful import is_schedule
-from rainband.worker.spouts.local_spout import LocalSpout
 from rainband.worker.worker import Worker
 
 
@@ -70,30 +68,3 @@ def find_due_times(worker: Worker, stand_ins: Collection[str], now: float) -> It
                 yield awaited + watermarks.wall_clock.trails_s[name]
             elif (progress := watermarks.exchange.bolts[name]).moves_by_itself:
                 yield now + awaited - progress.provisional
-
-
-class ServerWait:
-    """Waits for the connectors of a topology, except its `stand_ins`. Servers do not follow the virtual clock."""
-
-    def __init__(self, engine: Engine, topology_id: str, stand_ins: Container[str] = ()) -> None:
-        self._engine = engine
-        self._topology_id = topology_id
-        self._stand_ins = stand_ins
-        self._progress: set[tuple[int, int]] = set()
-
-    def find_unread(self) -> list[LocalSpout]:
-        """Return the tasks that have not yet reached the current end of their source."""
-        workers = self._engine.workers(self._topology_id)
-        tasks = [task for _, worker in workers for task in worker.wiring.local_spouts.values() if task.opened]
-        reading = [task for task in tasks if task.runner.active and task.component not in self._stand_ins]
-        return [task for task in reading if not task.exhausted and getattr(task.instance, "_awaits_records", False)]
-
-    def pause(self, seconds: float) -> bool:
-        """Let real time pass if such a task has got nothing since the last call. Returns whether one has."""
-        emitters = [task.runner.emitter for task in self.find_unread()]
-        before = self._progress
-        self._progress = {(emitter.task, emitter.emitted) for emitter in emitters if not emitter.pending}
-        if before.isdisjoint(self._progress):
-            return False
-        threading.Event().wait(seconds)
-        return True

@@ -6,9 +6,7 @@ accordingly. Importing an earlier name would fail, or make second classes whose 
 
 from __future__ import annotations
 
-import importlib.util
 import os
-import pkgutil
 import sys
 import traceback
 from collections.abc import Mapping
@@ -18,6 +16,7 @@ from pathlib import Path
 import msgspec
 
 from rainband.fingerprints.classes import is_fixed_module
+from rainband.topology.module_files import find_module
 
 
 class JobFile(msgspec.Struct, frozen=True):
@@ -66,21 +65,3 @@ def rename_class(name: str, renames: Mapping[str, str]) -> str:
     """Translate a name of the form "module:qualname"."""
     module, colon, qualname = name.partition(":")
     return renames.get(module, module) + colon + qualname
-
-
-def find_module(name: str) -> tuple[Path | None, list[str]]:
-    """Return a module's file, and the folders of its submodules, without importing. A namespace has only folders."""
-    if name in sys.modules:
-        attributes = getattr(sys.modules[name], "__dict__", {})
-        file = attributes.get("__file__")
-        return Path(file).absolute() if isinstance(file, str) else None, list(attributes.get("__path__") or ())
-    if parent := name.rpartition(".")[0]:
-        specs = [finder.find_spec(name) for finder in map(pkgutil.get_importer, find_module(parent)[1]) if finder]
-    else:
-        specs = [importlib.util.find_spec(name)]
-    folders: list[str] = []
-    for spec in filter(None, specs):
-        if spec.has_location and spec.origin:
-            return Path(spec.origin).absolute(), list(spec.submodule_search_locations or ())
-        folders += spec.submodule_search_locations or ()
-    return None, folders

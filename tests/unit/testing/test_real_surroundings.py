@@ -7,7 +7,7 @@ import pytest
 
 from rainband import Bolt, NotReached, TopologyBuilder, complete_topology, drive_topology, run_bolt
 from rainband.sources import FileSpout, IterableSpout, Reader, Source, SourceSpout
-from rainband.testing.stepping import ServerWait
+from rainband.testing.servers import ServerWait
 
 TRAIL = ContextVar("trail", default="")
 PAUSES = []
