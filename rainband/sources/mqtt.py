@@ -36,6 +36,8 @@ class MqttSpout(MessageSpout[Model]):
     to `in_flight` unacknowledged messages. With `version="3.1.1"`, the broker's own settings determine both limits.
     """
 
+    _has_broker = True
+
     def __init__(
         self,
         topic: str | Sequence[str],

@@ -28,6 +28,8 @@ class RabbitSpout(MessageSpout[Model]):
     unacknowledged messages.
     """
 
+    _has_broker = True
+
     def __init__(
         self,
         queue: str,

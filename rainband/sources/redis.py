@@ -46,6 +46,8 @@ class RedisStreamSpout(MessageSpout[Model]):
     reading: "earliest", "latest", a datetime, or an entry id to start after.
     """
 
+    _has_broker = True
+
     def __init__(
         self,
         stream: str | Sequence[str],

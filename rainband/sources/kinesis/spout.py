@@ -36,6 +36,8 @@ class KinesisSpout(MessageSpout[Model]):
     resends its records. If your producer does not, set `keep_misplaced`.
     """
 
+    _has_broker = True
+
     def __init__(
         self,
         stream: str,

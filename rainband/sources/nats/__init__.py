@@ -40,6 +40,8 @@ class NatsSpout(MessageSpout[Model]):
     of a `.creds` file on the worker hosts.
     """
 
+    _has_broker = True
+
     def __init__(
         self,
         stream: str,

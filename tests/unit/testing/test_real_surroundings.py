@@ -36,6 +36,10 @@ class SlowSource(Source, Reader):
         return [[7]]
 
 
+class BrokerSpout(SourceSpout):
+    _has_broker = True
+
+
 class Trail(Bolt):
     outputs = ("trail",)
     blocking = True
@@ -80,12 +84,23 @@ def test_a_step_waits_for_a_slow_server():
 
 
 @pytest.mark.slow
-def test_a_dead_server_is_an_error():
-    topology = build(SourceSpout(SlowSource(None), outputs=["n"]))
+def test_a_dead_broker_is_an_error():
+    topology = build(BrokerSpout(SlowSource(None), outputs=["n"]))
     with pytest.raises(ConnectionError):
         complete_topology(topology)
     with pytest.raises(NotReached, match=r"'rows' has unread records.*the broker is down"):
         complete_topology(topology, raise_errors=False, timeout_s=35)
+
+
+@pytest.mark.slow
+def test_other_failing_sources_only_record_their_errors(tmp_path):
+    missing = FileSpout(tmp_path / "a.csv", outputs=["n"], check=False)
+    for spout in missing, SourceSpout(SlowSource(None), outputs=["n"]):
+        assert complete_topology(build(spout), raise_errors=False).errors()
+        with drive_topology(build(spout), real=["rows"], raise_errors=False) as job:
+            job.advance(1)
+            assert job.errors()
+    assert not PAUSES
 
 
 @pytest.mark.slow
