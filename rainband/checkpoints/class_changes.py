@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterator
 from enum import Enum
 
@@ -43,17 +42,6 @@ def may_merge_keys(checkpoint: Checkpoint, plan: Plan) -> bool:
 
 def is_key_class(kind: type) -> bool:
     return issubclass(kind, Enum) or kind.__hash__ not in (None, object.__hash__)
-
-
-def notices_of_double_imports(plan: Plan) -> Iterator[str]:
-    """A text for each of the job's files that this process has also loaded under another name."""
-    for module, file in (plan.job_files or {}).items():
-        for name in file.names:
-            if name in sys.modules and sys.modules[name] is not sys.modules.get(module):
-                yield (
-                    f"the job's file is loaded twice, as {module} and as {name}, so stored values of its classes may "
-                    "not equal new ones. Start the job in the way that wrote its state, and import it by one name"
-                )
 
 
 def notices_of_renamed_fields(checkpoint: Checkpoint, plan: Plan) -> Iterator[str]:

@@ -132,6 +132,15 @@ def test_older_state_that_loads_the_file_twice_is_reported(start):
         assert any("loaded twice, as __main__ and as kiosk.baskets" in error.error for error in running.errors())
 
 
+def test_a_later_import_of_the_job_gets_the_stored_classes(start):
+    code = JOB.replace("        stage, items =", "        from kiosk.baskets import Stage\n        stage, items =")
+    for count, name in enumerate(["kiosk.baskets", "__main__", "__main__", "baskets"], 1):
+        with start(name, 4 * count, code=code) as (running, seen):
+            assert seen == [count] * 4
+            assert not running.errors()
+        sys.modules.pop("kiosk.baskets", None)
+
+
 def test_a_name_that_imports_another_file_is_not_translated(start, tmp_path):
     (tmp_path / "baskets.py").touch()
     importlib.invalidate_caches()
