@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from ipaddress import ip_address
 from operator import attrgetter
-from typing import Any, ClassVar
+from typing import Any, ClassVar, cast
 
 from rainband import EventTime, UsageError, Wakeup
 from rainband.connections.addresses import checked_count, tls_files
@@ -15,10 +15,10 @@ from rainband.error_kinds import with_reason
 from rainband.formats import Csv, Format, Json
 from rainband.formats.fields import Decoded
 from rainband.formats.kinds import uses_registry
-from rainband.sources.contract import Reader, SourceContext
+from rainband.sources.contract import Block, Reader, SourceContext
 from rainband.sources.messages import MessageSource, MessageSpout, Metadata, QueueReader
 from rainband.sources.spout import Model
-from rainband.sources.webhook.bodies import decode_csv
+from rainband.sources.webhook.bodies import decode_csv, records_of
 
 PATIENCE_S = 1.0  # many senders give up after a few seconds, and send the same rows again
 
@@ -61,6 +61,19 @@ class WebhookSpout(MessageSpout[Model]):
         )  # fmt: skip
         source.blocking = uses_registry(format)
         super().__init__(source, outputs, of, format or Json(), metadata, event_time)
+
+    def _split_sent(self, context: SourceContext, body: bytes) -> list[Block]:
+        """Read the bytes that a test sends as the body of a request."""
+        records = records_of(body, context.decoder.format, context.decoder.fields)
+        return [self._bare_source(context).block(records, records, str)]
+
+    def _decode_sent(self, context: SourceContext, raw: Any, state: Any) -> Decoded:
+        return self._bare_source(context).decode([raw])[0]
+
+    def _bare_source(self, context: SourceContext) -> WebhookSource:
+        source = replace(cast(WebhookSource, self.make_source()))  # without metadata
+        source.context = context
+        return source
 
 
 @dataclass

@@ -6,9 +6,9 @@ from datetime import date
 import pytest
 
 from rainband import UsageError, drive_topology
-from rainband.formats import Csv, Raw
+from rainband.formats import Csv, Json, Raw
 from rainband.sinks import PrintSink
-from rainband.sources import FileSpout, IterableSpout, KafkaSpout, MqttSpout
+from rainband.sources import FileSpout, IterableSpout, KafkaSpout, MqttSpout, WebhookSpout
 from rainband.streams import StreamBuilder
 
 MESSAGE = b'{"day": "2024-03-04"}'
@@ -78,3 +78,39 @@ def test_bytes_stay_an_element_of_a_plain_source():
 def test_a_spout_without_a_format_refuses_bytes():
     with drive_topology(build(IterableSpout([], of=Visit))) as job, pytest.raises(UsageError, match="format"):
         job.send("visits", MESSAGE)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", ["file", "request"])
+@pytest.mark.parametrize(
+    ("format", "data"),
+    [
+        (Csv(), b"page;day\r\na;2024-03-04\r\nb;soon\r\n"),
+        (Csv(header=False), b"2024-03-04\nsoon"),
+        (Json(), MESSAGE + b'\n{"day": "soon"}'),
+        (Json(), b'[%b, {"day": "soon"}]' % MESSAGE),
+        (Json(each="$.visits"), b'{"visits": [%b, {"day": "soon"}]}' % MESSAGE),
+    ],
+)
+def test_a_file_or_a_request_has_several_rows(kind, format, data):
+    def read(**fields):
+        if kind == "file":
+            return build(FileSpout("visits", format=format, check=False, metadata=["path"], **fields))
+        return build(WebhookSpout(port=1, format=format, metadata=["query"], **fields))
+
+    with drive_topology(read(of=Visit)) as job:
+        job.send("visits", data)
+        assert job.emitted("visits") == [(date(2024, 3, 4), None)]
+        job.deploy(read(outputs=["day"]))
+        job.replay_dead_letters()
+        assert [row["day"] for row in job.written()] == [date(2024, 3, 4), "soon"]
+
+
+@pytest.mark.slow
+def test_a_binary_file_is_read_and_a_damaged_one_is_dead_lettered(tmp_path):
+    arrow = pytest.importorskip("pyarrow")
+    file = tmp_path / "visits.parquet"
+    pytest.importorskip("pyarrow.parquet").write_table(arrow.table({"day": [date(2024, 3, 4)]}), file)
+    with drive_topology(build(FileSpout(file, of=Visit))) as job:
+        job.send("visits", b"PAR1", file.read_bytes())
+        assert (job.written(), len(job.dead_letters().letters)) == ([{"day": date(2024, 3, 4)}], 1)
