@@ -10,11 +10,18 @@ import contextlib
 import io
 import pickle
 from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Any, Final, NoReturn
 
 from rainband.state.pickles import PROTOCOL, ClassChanged, fill
 
 OPERANDS: Final = {pickle.STACK_GLOBAL: 2, pickle.REDUCE: 2, pickle.NEWOBJ: 2, pickle.NEWOBJ_EX: 3, pickle.BUILD: 2}
+HASHED: Final = {  # the places on the stack that become keys of a dict, or members of a set
+    pickle.SETITEM: slice(-2, -1),
+    pickle.SETITEMS: slice(0, None, 2),
+    pickle.ADDITEMS: slice(None),
+    pickle.FROZENSET: slice(None),
+}
 
 
 class Gap:
@@ -52,9 +59,21 @@ class Salvage:
     def loads(self, data: bytes) -> Any:
         loader, known = Loader(io.BytesIO(data)), Loader.dispatch
         tolerant = {code[0]: leaving_gaps(known[code[0]], count, self) for code, count in OPERANDS.items()}
+        tolerant |= {code[0]: partial(self._add_keys, known[code[0]], places) for code, places in HASHED.items()}
         vars(loader)["dispatch"] = known | tolerant
         loader.renames = self.renames
         return loader.load()
+
+    def _add_keys(self, instruction: Callable[[Any], None], places: slice, loader: Any) -> None:
+        """Run an instruction with gaps for the keys that cannot be hashed, such as instances that lack a field."""
+        for place in range(len(loader.stack))[places]:
+            try:
+                hash(loader.stack[place])
+            except Exception as error:
+                gap = Gap()
+                self.spoilt[id(gap)] = gap, self.error_in(loader.stack[place]) or error
+                loader.stack[place] = gap
+        instruction(loader)
 
     def error_in(self, value: object) -> Exception | None:
         """Why a part of the value could not be loaded. None if it is whole."""
