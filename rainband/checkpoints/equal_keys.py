@@ -24,7 +24,9 @@ from rainband.records.checkpoints import Checkpoint
 from rainband.state import pickles
 from rainband.state.edits import is_edited
 from rainband.state.keys import PIECES, TIMER_PARTS
+from rainband.state.map_edits import EditedMap
 from rainband.state.pickles import make_loads
+from rainband.state.rows import is_plain
 
 MAKERS = ("member", "flags", "build", "blank", "fill")
 
@@ -119,6 +121,7 @@ class EqualKeys:
         self.found: dict[tuple[str, str, object], str] = {}
         self._has_class_keys = has_class_keys
         self._live: dict[tuple[str, str, object], list[object]] = {}  # the stored keys that have a row
+        self._names: dict[tuple[str, str, object], dict[object, object]] = {}  # in edited maps: loaded to stored
 
     def add(self, place: str, loaded: SavedRows, stored: SavedRows) -> None:
         """The same record from `pickle.loads` and from `loads_as_stored`."""
@@ -129,9 +132,20 @@ class EqualKeys:
             keeps_earlier_items = len(row) > 1 and is_edited(row[1]) and row[1][2] > 0
             if not keeps_earlier_items:
                 self.found.pop(at, None)
+                self._names.pop(at, None)
             which = self._equal_to(at, stored_row[0], is_deleted=len(row) == 1) if self._has_class_keys else ""
             if which := which or next(merged_entries(row[1:2], stored_row[1:2], set()), ""):
                 self.found[at] = which
+            elif self._has_class_keys and len(row) > 1 and is_edited(row[1]) and row[1][0] is EditedMap:
+                self._add_names(at, row[1][3], stored_row[1][3])
+
+    def _add_names(self, at: tuple[str, str, object], edits: list[Any], stored_edits: list[Any]) -> None:
+        """Find equal names in different edits of a map."""
+        names = self._names.setdefault(at, {})
+        for edit, stored_edit in zip(edits, stored_edits, strict=True):
+            for name, stored in zip(edit[1], stored_edit[1], strict=False):
+                if not is_plain(name) and form_of(names.setdefault(name, stored)) != form_of(stored):
+                    self.found[at] = f"the keys {names[name]!r:.100} and {stored!r:.100} of a stored dict"
 
     def _equal_to(self, at: tuple[str, str, object], key: object, is_deleted: bool) -> str:
         """The deletion of a key counts too, because it would delete the row of the other."""

@@ -2,6 +2,7 @@
 
 import asyncio
 from copy import deepcopy
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from enum import Enum
 from random import Random
@@ -25,6 +26,22 @@ ON_DISK = {"topology.state.memory.mb": 1}
 
 class Colour(Enum):
     RED = 1
+
+
+@dataclass(frozen=True)
+class Product:
+    number: float
+    colour: Colour = Colour.RED
+
+
+@dataclass(frozen=True)
+class Labelled:
+    label: str = field(compare=False)
+
+
+@dataclass(frozen=True, eq=False)
+class Unique:
+    number: int
 
 
 def make_maps(ttl_s=FOREVER, shared=False):
@@ -121,6 +138,24 @@ def test_a_name_that_differs_from_its_copy_stays_deleted(name):
         del entries[name]
     maps.checkpoint()
     assert list(maps.restored()["ann"][0]) == list(range(300))
+
+
+@pytest.mark.parametrize(
+    ("name", "is_edit"),
+    [
+        (Colour.RED, True),
+        ((1, Product(1)), True),
+        (Product(float("nan")), False),
+        (Labelled(""), False),
+        (Unique(1), False),
+    ],
+)
+def test_a_name_of_a_users_class_is_saved_as_an_edit_if_its_copies_are_equal(name, is_edit):
+    maps = fill(dict.fromkeys([name, *range(300)], 0))
+    with maps.of("ann") as entries:
+        entries[name] = 1
+    assert (maps.checkpoint() < 700) == is_edit
+    assert list(maps.restored()["ann"][0].values()) == [1] + [0] * 300
 
 
 @pytest.mark.parametrize("is_async", [False, True])

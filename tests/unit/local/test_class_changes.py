@@ -283,3 +283,36 @@ def test_the_keys_of_lists_in_pieces_may_not_become_equal(cluster, deploy):
     add(cluster, (REGIONS[1], "range(40)"), (REGIONS[2], "range(40)"))
     with pytest.raises(Refused, match=r"the keys Account.* and Account.* in 'keep.value' are equal in the new code"):
         deploy(ACCOUNT, "disk", KeepsItems)
+
+
+@pytest.mark.parametrize("value", ["{Account(7): 1}", "{1: 1, (Account(7),): 1}", "{Account(7)}"])
+def test_a_key_inside_a_value_that_cannot_be_loaded_is_refused(cluster, deploy, value):
+    deploy(ACCOUNT, "memory")
+    add(cluster, ("1", value))
+    with pytest.raises(Refused, match=r"Account.owner has no default"):
+        deploy(f"{ACCOUNT}; owner: str", "memory")
+
+
+def write_in_separate_edits(cluster, *names):
+    add(cluster, ("1", "dict.fromkeys(range(300), 'x' * 300_000)"), ("2", "{0: 0}"))
+    for name in ["0"] * 9 + list(names):
+        add(cluster, ("1", f"{{{name}: 1}}"))
+
+
+@pytest.mark.parametrize("merge", ["a field is removed", "a named tuple", "an alias"])
+def test_names_in_different_edits_of_a_map_may_not_become_equal(cluster, deploy, merge):
+    old, name, other, new = MERGES[merge]
+    deploy(old, "memory", KeepsEntries)
+    write_in_separate_edits(cluster, name, other)
+    with pytest.raises(Refused, match=r"the keys .* and .* of a stored dict in 'keep.value' are equal"):
+        deploy(new, "memory", KeepsEntries)
+
+
+def test_the_names_of_an_edited_map_can_gain_a_field_or_be_skipped(cluster, deploy):
+    deploy(ACCOUNT, "memory", KeepsEntries)
+    write_in_separate_edits(cluster, "Account(7)", "Account(8)", "Account(7)")
+    running = deploy(f"{ACCOUNT}; region: str = 'eu'", "memory", KeepsEntries)
+    assert list(running.state("keep", 1)["value"])[300:] == evaluated("[Account(7), Account(8)]")
+    write_in_separate_edits(cluster, "Account(7)", "Account(9)")
+    running = deploy(f"{ACCOUNT}; owner: str", "memory", KeepsEntries, skip_unloadable=True)
+    assert running.state("keep", 2) == {"value": {0: 0}}
