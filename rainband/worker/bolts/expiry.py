@@ -37,6 +37,9 @@ class StateExpiry:
         self.scanned_watermark = BEGINNING
         self.scanned_executed = 0
         self.tuple_holds: dict[int, tuple[float, Tuple]] = {}  # by id, which is unique while the tuple is kept here
+        self.silent_since = END  # on the wall clock. Unlike the provisional watermark, it needs saving only once
+        self.silent_progress = (END, -1)  # the watermark and the number of executed tuples during that silence
+        self.silence_count = 0
 
     def advance(self, next_event_at: float) -> None:
         """Delete what has expired. `next_event_at` is the time of the first work that waits for the watermark."""
@@ -55,6 +58,20 @@ class StateExpiry:
         for table in self.state.tables.values():
             # After a stop, a watermark that follows the wall clock may still be the one from the savepoint.
             table.expire(self.clock, now=wall if self.is_on_wall_clock else self.watermark)
+
+    def hide_in_silence(self, watermark: float, provisional: float) -> None:
+        """Hide from queries what has expired by the provisional watermark, counting the silence before a restart."""
+        if self.is_silent_at(watermark):
+            provisional = max(provisional, watermark + self.waits.wall() - self.silent_since)
+        elif BEGINNING < watermark < provisional and not self.is_on_wall_clock:
+            self.silence_count += 1
+            self.silent_since = self.waits.wall() - (provisional - watermark)
+            self.silent_progress = (watermark, int(self.task.stats.executed))
+        for table in self.state.tables.values():
+            table.clock = provisional
+
+    def is_silent_at(self, watermark: float) -> bool:
+        return self.silent_progress == (watermark, int(self.task.stats.executed))
 
     def may_scan(self) -> bool:
         task = self.task

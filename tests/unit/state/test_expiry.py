@@ -279,3 +279,29 @@ def test_a_query_shows_no_expired_state_after_a_restart():
         job.kill_worker("digest")
         assert job.state("digest", "ann") == {}
         assert job.state("digest", "ben") == {"count": 1, "items": [1], "entries": {1: True}}
+
+
+@each_store
+def test_state_that_expired_in_a_silence_stays_hidden_until_a_backlog_arrives(config):
+    def build(tasks):
+        digest = Digest(ttl_s=60)
+        digest.lateness_s = 0
+        builder = TopologyBuilder("job", config)
+        builder.set_spout("rows", PushSource(outputs=["key", "action", "at"], event_time="at"))
+        builder.set_bolt("digest", digest, parallelism=tasks).fields_grouping("rows", ["key"])
+        return builder.create_topology()
+
+    with drive_topology(build(1)) as job:
+        job.send("rows", ["ann", "add", 1000], ["ben", "add", 1055])
+        for step in (lambda: job.advance(40), job.kill_worker, lambda: job.deploy(build(2)), job.kill_worker):
+            step()
+            assert job.state("digest", "ann") == {}
+            assert job.state("digest", "ben")["count"] == 1
+        last_checkpoint = job.checkpoints()[-1].number
+        job.advance(55)
+        assert job.checkpoints()[-1].number == last_checkpoint
+        assert job.state("digest", "ben") == {}
+        job.send("rows", ["ben", "add", 1056])
+        job.advance(2)
+        job.kill_worker()
+        assert [job.state("digest", key)["count"] for key in ("ann", "ben")] == [1, 2]
