@@ -40,6 +40,8 @@ class Refusals:
         self.first = self.last = number
         self.count = 0
         self.retry: Any = None
+        self.failed_at = inf  # these two are for network errors
+        self.goes_last = False
 
     @property
     def is_suspect(self) -> bool:
@@ -89,8 +91,9 @@ class Throttle:
 
     @property
     def is_pacing(self) -> bool:
-        """False if it only remains from planned waits that are over, such as those for `after_failure`."""
-        return self.limits is not None or self.reason != "" or len(self.waiting) > 0
+        """False if it only remains from an outage or planned waits that are over, as for `after_failure`."""
+        may_wait = self.has_planned_waits or self.new_refusal_number > self.succeeded_number
+        return self.limits is not None or self.reason != "" or (may_wait and len(self.waiting) > 0)
 
     def begin(self, argument: Any, has_more: bool, now: float) -> None:
         """Put off the next call for as long as this one uses up the limit. Raises the error of the user's `cost`."""
@@ -184,6 +187,12 @@ class Throttle:
 
     def put_back(self, refusals: Refusals, rest: list[Tuple], may_yield: bool) -> list[Tuple]:
         """The input with the tuples of a refused call: behind older such calls, and as a suspect behind some others."""
+        self.waiting[id(refusals.tups[0])] = refusals
+        if may_yield and refusals.goes_last:
+            if rest and id(rest[0]) in self.waiting:  # only an untried row can tell an outage from dead addresses
+                tried = {id(tup) for other in self.waiting.values() for tup in other.tups}
+                rest = sorted(rest, key=lambda tup: id(tup) in tried)
+            return rest + refusals.tups
         others = 2 * refusals.count if may_yield and refusals.is_suspect else 0
         at = 0
         while at < len(rest):
@@ -192,7 +201,6 @@ class Throttle:
                 break
             others -= others > 0 and ahead is None
             at += self.size_at(rest, at, len(refusals.tups))
-        self.waiting[id(refusals.tups[0])] = refusals
         return rest[:at] + refusals.tups + rest[at:]
 
     def report(self, queued: int, now: float) -> dict[str, Any]:

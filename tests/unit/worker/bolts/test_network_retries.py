@@ -1,5 +1,6 @@
 """Behind a batch step, network errors are retried in place, if the spouts would replay the rows anyway."""
 
+import asyncio
 from collections import Counter
 from contextlib import contextmanager
 from types import SimpleNamespace
@@ -111,6 +112,36 @@ def test_a_dead_address_costs_no_other_row():
     with start(Plain, lambda n: n == 7) as (_, running):
         running.wait_until(lambda now: now.components["rows"].dead_letters == 1, 120)
         assert running.statistics().acked == COUNT - 1
+
+
+@pytest.mark.slow
+def test_an_outage_of_over_a_minute_replays_no_row():
+    with start(Plain, lambda n: True) as (cluster, running):
+        cluster.advance(70)
+        SERVICE.fails = lambda n: False
+        running.wait_until(lambda now: now.acked == COUNT, 30)
+        assert SERVICE.batched == COUNT
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("dead", "virtual_s"), [(range(10, 30), 6), (range(20, COUNT), 15)])
+def test_a_run_of_dead_addresses_does_not_hold_up_its_batch(dead, virtual_s):
+    with start(Plain, lambda n: n in dead) as (cluster, running):
+        cluster.advance(virtual_s)
+        assert running.statistics().acked == COUNT - len(dead)
+
+
+class TimesOut(Bolt):
+    async def execute(self, tup):
+        await asyncio.sleep(2 if tup["n"] == 7 else 0)
+        send(tup["n"])
+
+
+@pytest.mark.slow
+def test_a_slow_call_is_repeated_once_while_others_succeed():
+    with start(TimesOut, lambda n: n == 7) as (_, running):
+        running.wait_until(lambda now: SERVICE.batched > COUNT, 30)
+        assert SERVICE.calls[7] == 2
 
 
 @pytest.mark.parametrize("spout", [Silent(), NoRetries("n")])
