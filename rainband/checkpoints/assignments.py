@@ -9,12 +9,13 @@ Nothing is unpickled here, so the daemons may call it.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
-from itertools import product
+from itertools import cycle, product
 from typing import NamedTuple
 
 from rainband.checkpoints.finals import find_changed_finals
 from rainband.checkpoints.mapping import StateMapping
 from rainband.checkpoints.pieces import head_of, only_records
+from rainband.groupings.specs import FIELDS, GLOBAL
 from rainband.records.checkpoints import IN_PIECES, Checkpoint, CheckpointPart, GroupAssignment, Inherited, Selection
 from rainband.state.groups import from_to, group_count, groups_by_task, packed, unpacked
 from rainband.state.keys import PIECES, TIMER_PARTS, TIMERS, lacks_pair_keys
@@ -140,7 +141,7 @@ def needed_files(checkpoint: Checkpoint, plan: Plan, tasks: Collection[int]) -> 
     if taken is None or not checkpoint.plan:
         return dict.fromkeys([name for part in checkpoint.parts for name in part.files])
     # Parts may have inherited the same file, and files with equal bytes have one name.
-    shared = list(shared_states(StateMapping(checkpoint, plan), tasks))
+    shared = list(keyless_tables(StateMapping(checkpoint, plan), tasks))
     wanted = {name: list(shared) for part in checkpoint.parts if part.disk is None for name in part.files}
     for part, assignments in taken:
         for indexes, found in runs_of_files(part, assignments):
@@ -167,13 +168,18 @@ class BroadcastHeirs:
         return [tasks[0], *tasks[old.tasks :]] if index == 0 else tasks[index : index + 1]
 
 
-def shared_states(mapping: StateMapping, tasks: Collection[int]) -> Iterator[GroupAssignment]:
-    """The shared states that these new tasks may need: their own, and the first task's."""
+def has_keyless_calls(bolt: ComponentPlan) -> bool:
+    return bolt.stateful and any(source.kind not in (FIELDS, GLOBAL) for source in bolt.inputs)
+
+
+def keyless_tables(mapping: StateMapping, tasks: Collection[int]) -> Iterator[GroupAssignment]:
+    """The shared states and timers that these new tasks may need: their predecessors', and the first task's."""
     for old in mapping.old.components.values():
-        for state in [state for state, is_shared in old.states.items() if is_shared]:
-            successors = mapping.new.tasks.get(mapping.state(old.id, state)[0], ())
-            for index, (task, heir) in enumerate(zip(mapping.old.tasks[old.id], successors, strict=False)):
-                if index == 0 or heir in tasks:
+        shared = [state for state, is_shared in old.states.items() if is_shared]
+        for state in [*shared, TIMERS] if has_keyless_calls(old) else shared:
+            successors = mapping.new.tasks.get(successor(mapping, old, state)[0], ())
+            for index, (task, heir) in enumerate(zip(mapping.old.tasks[old.id], cycle(successors))):
+                if heir in tasks or (index == 0 and state != TIMERS):
                     yield GroupAssignment(task, state, task, state, packed(1))
 
 

@@ -9,6 +9,7 @@ from rainband.topology.plan import ComponentPlan
 KEPT_BY_KEY = frozenset(("_open", "_sessions", "_last_closed", "_since", "_lefts", "_rights"))
 TIMERS = "<timers>"
 PIECES = "<pieces>"  # followed by the name of a ListState: see disk/long_lists.py
+TASK_KEY = "<task {}>"  # owns the timers and holds of calls without a key
 TIMER_PARTS = "<timers"  # how the names of all parts begin whose rows are ((key, name), time): see waits.py
 
 

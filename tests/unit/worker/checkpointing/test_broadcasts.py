@@ -124,3 +124,46 @@ def test_a_bolt_that_returns_gets_each_dead_lettered_broadcast_once(cluster):
     FAULTS.clear()
     running.replay_dead_letters()
     assert probe(cluster) == [1, 1, 1]
+
+
+class Alarm(Total):
+    def execute(self, tup):
+        if tup["amount"]:
+            self.set_real_timer(self.real_time() + tup["amount"])
+        else:
+            self.cancel_real_timer()
+
+    def on_real_timer(self, at, name):
+        SEEN.setdefault("alarms", []).append(self.context.task_index)
+
+
+@pytest.mark.parametrize("is_cancelled", [False, True])
+@pytest.mark.parametrize(("before", "after", "on_disk"), [(2, 5, False), (4, 3, False), (3, 2, True)])
+def test_a_task_keeps_the_timers_of_its_broadcasts(cluster, before, after, on_disk, is_cancelled):
+    cluster.submit(build(Alarm, before, on_disk))
+    broadcast(cluster, 8, {})
+    cluster.submit(build(Alarm, after, on_disk), replace=True, wait_s=0.2)
+    if is_cancelled:
+        broadcast(cluster, 0, {})
+    cluster.advance(8)
+    assert sorted(SEEN.get("alarms", [])) == ([] if is_cancelled else list(range(min(before, after))))
+
+
+class Reminder(Total):
+    def execute(self, tup):
+        self.set_real_timer(self.real_time() + 5, tup["name"])
+
+    def on_real_timer(self, at, name):
+        SEEN.setdefault("names", []).append(name)
+
+
+def test_a_rescaling_loses_no_timer_of_a_shuffled_row(cluster):
+    ROWS["names"] = [[name] for name in "abcdefgh"]
+    for tasks in (4, 3):
+        builder = TopologyBuilder("job", config={"topology.workers": 2, "topology.spout.wait.ms": 500})
+        builder.set_spout("names", Appended("name"))
+        builder.set_bolt("remind", Reminder(), tasks).shuffle_grouping("names")
+        cluster.submit(builder.create_topology(), replace=True, wait_s=0.2)
+        cluster.advance(1)
+    cluster.advance(6)
+    assert sorted(SEEN["names"]) == list("abcdefgh")
