@@ -110,7 +110,7 @@ class Block:
 
 
 class PartlyListed(OSError):
-    """The error of a `partitions` that has found only some `names`. They are read while it is tried again."""
+    """Raised by `partitions` if it found only some `names`. Those are read while the listing is retried."""
 
     def __init__(self, problem: str, names: Sequence[str] = ()) -> None:
         super().__init__(problem)

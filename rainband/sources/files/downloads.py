@@ -1,4 +1,4 @@
-"""Opens remote files so that a read gives their stored bytes, or an error that is not taken for damage."""
+"""Opens remote files so that reads return the stored bytes, and failed requests do not look like corruption."""
 
 from __future__ import annotations
 

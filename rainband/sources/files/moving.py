@@ -33,7 +33,7 @@ def paths_read(patterns: Sequence[str], folder: str) -> dict[str, list[str]]:
             found.append(f"{url.scheme}://{url.netloc.rpartition('@')[2]}{url.path}".rstrip("/"))
         else:
             found += [os.path.normpath(pattern), os.path.realpath(os.path.join(folder, pattern))]
-    containers = list(filter(None, map(container_of, patterns)))  # apart, because stored plans have paths without them
+    containers = list(filter(None, map(container_of, patterns)))  # separate, because older plans lack them
     return {"path": found, "container": containers} if containers else {"path": found}
 
 
@@ -77,8 +77,9 @@ def moved_files(positions: Mapping[str, Any], files: Files, head_of: Callable[[E
         if new and new not in positions and new not in taken:
             found[name] = new
             taken.add(new)
-    if files.unlisted and len(found) < len(lost):  # the others may be there, and would be read twice
-        raise next(iter(files.unlisted.values()))
+    if files.unlisted and len(found) < len(lost):
+        problem = f"{next(iter(files.unlisted.values()))}. Files that were already read may have moved there"
+        raise OSError(f"{problem}. Restore access to that folder, or exclude it from the spout's new path")
     return found
 
 

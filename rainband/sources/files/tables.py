@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from functools import partial
 from itertools import islice
-from typing import Any
+from typing import IO, Any
 from zlib import crc32
 
 from rainband.formats import Avro, Format, Parquet
@@ -21,6 +21,14 @@ AVRO_ROWS = 1000
 
 class Rewritten(Exception):
     """A file that was emitted as one record has other bytes now."""
+
+
+def explain_damage(file: IO[bytes], format: Format | None, error: Exception) -> str:
+    if isinstance(format, Parquet | Avro) and not file.closed and file.seekable():
+        file.seek(0)
+        if file.read(2) == b"\x1f\x8b":
+            return "the whole file is gzipped. Store it without gzip or Content-Encoding"
+    return str(error)
 
 
 class TableRecords:
@@ -44,7 +52,8 @@ class TableRecords:
         except Exception as error:
             if not is_damage(error):
                 raise
-            raise Damaged(f"it cannot be read as {type(self.format).__name__}: {error}") from None
+            reason = explain_damage(self.content.file, self.format, error)
+            raise Damaged(f"it cannot be read as {type(self.format).__name__}: {reason}") from None
         if not self.batch:
             return None
         records, self.batch, first = self.batch[:limit], self.batch[limit:], self.offset + 1
@@ -74,8 +83,6 @@ class TableRecords:
         return self.decoder._table(columns)
 
     def _batches(self, path: str) -> Iterator[Any]:
-        if isinstance(self.format, Parquet | Avro) and getattr(self.content.file, "content_encoding", "") == "gzip":
-            raise ValueError("it has Content-Encoding: gzip. Store it without that compression")
         if isinstance(self.format, Parquet):
             rows = ParquetRows(self.content.file, path, self.decoder.fields)
             self.rows = rows.count

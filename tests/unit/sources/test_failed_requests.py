@@ -1,7 +1,9 @@
 """A failed request to a remote store is not an empty folder, a deleted file or damaged bytes."""
 
+import glob
 import gzip
 import io
+import os
 import threading
 import zipfile
 from functools import partial
@@ -15,14 +17,15 @@ import pytest
 from fsspec.spec import AbstractBufferedFile
 
 from kit.connectors import reading
-from kit.reading import keeping, kept
-from rainband import LocalCluster, UsageError, buckets
+from kit.reading import keeping, kept, read
+from rainband import EventTime, LocalCluster, UsageError, buckets
 from rainband.checkpoints.storage import RemoteStateFiles
 from rainband.cluster.remote_bundles import RemoteBundles
 from rainband.errors import StoreError
 from rainband.formats import Raw
 from rainband.sources import FileSpout
-from rainband.sources.files.finding import Entry, RemoteFiles
+from rainband.sources.files.finding import Entry, LocalFiles, RemoteFiles
+from rainband.sources.files.moving import moved_files
 from rainband.sources.files.tracking import Position, Tracker
 
 
@@ -106,6 +109,74 @@ def test_a_bounded_spout_ends_only_with_every_folder(store, cluster):
     assert letters(running) == "abc"
 
 
+@pytest.mark.slow
+def test_a_bounded_spout_with_event_time_keeps_its_order(store, cluster):
+    store.objects = {"in/a/1.csv": b"name,at\na,5000\n", "in/b/1.csv": b"name,at\nb,1000\n"}
+    store.forbidden.add("in/b")
+    running = cluster.submit(keeping(FileSpout("flaky://in", event_time=EventTime("at", unit="s"))))
+    cluster.advance(3)
+    store.forbidden.clear()
+    running.wait_drained(20)
+    assert [name for name, _ in kept(running)] == ["b", "a"]
+
+
+@pytest.mark.slow
+def test_a_spout_waits_for_its_first_file_beside_a_forbidden_folder(store, cluster):
+    store.forbidden.add("in/b")
+    with pytest.raises(PermissionError, match="in/b"):
+        FileSpout("flaky://in/*/2.txt")
+    running = cluster.submit(keeping(FileSpout("flaky://in/*/2.txt", follow=True)))
+    store.objects["in/a/2.txt"] = b"d\n"
+    cluster.advance(7)
+    assert letters(running) == "d"
+
+
+def test_a_new_path_waits_for_a_folder_that_may_have_the_old_files(store):
+    store.forbidden.add("in/b")
+    positions = {"old/b/1.txt": Position(offset=2, head_size=2, head_check=crc32(b"b\n"))}
+    find = partial(moved_files, positions, RemoteFiles(["flaky://in"], {}), lambda entry: store.objects[entry.path])
+    with pytest.raises(OSError, match=r"cannot list in/b.*or exclude it"):
+        find()
+    store.forbidden.clear()
+    assert find() == {"old/b/1.txt": "in/b/1.txt"}
+
+
+def write_files(folder, objects):
+    for name, data in objects.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_bytes(data)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("pattern", ["in/*/*.txt", "**/*.txt"])
+def test_a_local_glob_names_an_unreadable_folder_and_keeps_its_files(store, cluster, tmp_path, monkeypatch, pattern):
+    def refuse_b(path, scandir=os.scandir):
+        if os.path.normpath(str(path)).endswith("in/b"):
+            raise PermissionError(13, "Permission denied")
+        return scandir(path)
+
+    write_files(tmp_path, store.objects)
+    running = cluster.submit(keeping(FileSpout(tmp_path / pattern, follow=True)))
+    cluster.advance(3)
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "scandir", refuse_b)
+        cluster.advance(3)
+        assert "in/b: Permission denied" in str(running.errors())
+        cluster.kill_worker()
+        cluster.advance(5)
+    write_files(tmp_path, {"in/b/2.txt": b"d\n"})
+    cluster.advance(5)
+    assert letters(running) == "abcd"
+
+
+@pytest.mark.parametrize("pattern", ["**/*.txt", "*/**/1.txt", "in//?/../*.txt", "*/.*/*", "*/*/old/*", "in/0.txt/*"])
+def test_a_local_glob_finds_what_python_finds(store, tmp_path, pattern):
+    write_files(tmp_path, store.objects | dict.fromkeys(["0.txt", "in/0.txt", "in/[x]/old/1.txt", "in/.a/1.txt"], b"x"))
+    files = LocalFiles([pattern], str(tmp_path))
+    assert files.by_path().keys() == set(map(os.path.normpath, glob.glob(pattern, root_dir=tmp_path, recursive=True)))
+    assert not files.skipped
+
+
 def test_changes_wait_for_a_forbidden_folder(store):
     spout = FileSpout("flaky://in", format=Raw(), changes=True)
     with reading(spout) as first:
@@ -165,6 +236,15 @@ def test_no_failed_download_is_damage(store, suffix, kind):
         store.errors[number + 1] = kind("refused")
         with pytest.raises(OSError, match="refused"):
             read_all()
+
+
+@pytest.mark.parametrize("suffix", ["parquet", "avro"])
+def test_a_gzipped_table_gets_a_clear_error(store, suffix):
+    store.objects = {f"in/1.{suffix}": gzip.compress(encode_row(suffix))}
+    with pytest.raises(UsageError, match="is gzipped"):
+        FileSpout("flaky://in")
+    _, [(_, reason)] = read(FileSpout("flaky://in", outputs=["n"]))
+    assert "is gzipped" in reason
 
 
 def test_a_file_that_was_briefly_missing_is_read(store, cluster):
