@@ -17,7 +17,9 @@ import msgspec
 
 MANY_LINES = 100_000
 BETWEEN_VALUES = re.compile(rb"[\s,\[\]\x1e\x1a]*")
-FIRST_OBJECT = re.compile(BETWEEN_VALUES.pattern + rb"+(?=\{)")
+# Either a comma, or the end of an array, any documents without items, and the start of the next array.
+BETWEEN_ITEMS = re.compile(rb"\s*,[\s,]*+(?!\])|(?:[\s,\]\x1e\x1a]|null|\[\s*\])*\[?\s*")
+AS_BRACES = bytes.maketrans(b"[]", b"{}")
 ESCAPED_QUOTES = re.compile(rb'(?:""[^"]*){1,1000}')  # each repetition takes memory
 QUOTE_CONTEXT = 5  # bytes of a closing quote and the longest delimiter
 JSON_TOKEN = re.compile(rb'\\["\\]|["{}\n]')
@@ -157,16 +159,20 @@ class JsonSplitter(LineSplitter):
     With the `keys` of `Json(each=)`, a broken object ends before the next line that begins a document.
     """
 
-    def __init__(self, keys: Sequence[str] | None = None) -> None:
+    def __init__(self, keys: list[str] | None = None) -> None:
         self.skipped = _Braces()
         self.scanned = 0  # the bytes of a large, unfinished object that `skipped` has seen
         self.key = None if keys is None else re.escape("".join(keys[:1]).encode())
+        self.gap = BETWEEN_ITEMS if keys == [] else BETWEEN_VALUES
+
+    def find_start(self, data: bytes, at: int = 0) -> int:
+        return gap.end() if (gap := self.gap.match(data, at)) else at
 
     def split(self, data: bytes, limit: int, final: bool) -> Split:
-        if len(data) > PARSED_MAX and not final and (opening := FIRST_OBJECT.match(data)):
-            at = opening.end() + self.scanned
+        if len(data) > PARSED_MAX and not final and data.startswith(b"{", start := self.find_start(data)):
+            at = start + self.scanned
             if self.skipped.end(data, at) < 0 and (self.key is None or not MISPLACED_LINE.search(data, at)):
-                self.scanned = len(data) - opening.end()
+                self.scanned = len(data) - start
                 return Split([], 0, ())
         self.skipped, self.scanned = _Braces(), 0
         if self.key is not None and len(data) <= 4 * PARSED_MAX:  # most files have one document on each line
@@ -180,13 +186,15 @@ class JsonSplitter(LineSplitter):
         scan = json.JSONDecoder().raw_decode
         text = ""  # a window of the data from `base` on, with one character for each byte
         base = end = 0
-        while (gap := BETWEEN_VALUES.match(data, end)) and (start := gap.end()) < len(data):
+        while (gap := self.gap.match(data, end)) and (start := gap.end()) < len(data):
             if not text or start - base > PARSED_MAX // 2:
                 base, text = start, data[start : start + PARSED_MAX].decode("latin-1")
             try:
                 end = base + scan(text, start - base)[1]
             except (ValueError, RecursionError):
                 end = _Braces().end(data, start) if text[start - base] == "{" else _line_end(data, start, final)
+                if text[start - base] == "[":
+                    end = _Braces().end(data.translate(AS_BRACES), start)
                 stop = len(data) if end < 0 else end
                 if self.key is not None and ((final and end < 0) or MISPLACED_LINE.search(data, start, stop)):
                     following = re.compile(rb'\n[{\[](?:\r?\n|.*?"%b)' % self.key).search(data, start, stop)
@@ -232,7 +240,7 @@ class _Braces:
             piece = piece.replace(b"\\\\", b"__").replace(b'\\"', b"__")
         tokens = (b'"' if self.in_text else b"") + piece.translate(None, NOT_TOKENS)
         closed = tokens.rstrip(b'"')
-        if 2 * closed.count(b'""') == closed.count(b'"'):  # no text has a brace
+        if 2 * closed.count(b'""') == closed.count(b'"'):  # no string contains a brace
             tokens = closed.translate(None, b'"') + tokens[len(closed) :]
         braces, open_quote, _ = CLOSED_TEXT.sub(b"", tokens.replace(b'""', b"")).partition(b'"')
         braces = braces.translate(None, b"\n")
@@ -270,7 +278,7 @@ def json_splitter(head: bytes) -> LineSplitter:
 
 
 def _pass_items(data: bytes, start: int) -> int:
-    """Pass the objects of an array that begin alike, from a comma at `start`. If they parse, their braces balance."""
+    """Skip the items after the comma at `start` that share their first key. If they parse, their braces balance."""
     while (item := NEXT_ITEM.match(data, start)) and (stop := data.rfind(item[0], start + 1, start + STRIDE_MAX)) > 0:
         try:
             parse_raw(b"[0%b]" % data[start:stop])

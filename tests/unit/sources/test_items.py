@@ -126,6 +126,19 @@ def test_top_level_arrays_are_streamed(file):
     assert (rows, letters) == ([(n,) for n in range(302)], [])
 
 
+@pytest.mark.parametrize("indent", [None, 0, 2])
+def test_a_null_or_an_array_is_a_bad_item_of_a_top_level_array(file, indent):
+    items = [[{"n": 8}, {"n": 9}], None, {"n": 1}, [], {"n": 2}, None]
+    data = f"null\n{json.dumps(items, indent=indent)}\n[ ]\nnull\n[null]\nnull\n".encode()
+    rows, letters = read(FileSpout(file(data), format=Json(each="$")))
+    assert rows == [(1,), (2,)]
+    assert [json.loads(raw) for raw, _ in letters] == [[items[0]], [None], [[]], [None], [None]]
+    for size in range(len(data)):
+        first = JsonSplitter([]).split(data[:size], 99, False)
+        rest = JsonSplitter([]).split(data[first.size :], 99, True)
+        assert [json.loads(item) for item in [*first.records, *rest.records] if item] == [*items, None]
+
+
 def test_decimals_are_exact_and_dates_follow_their_file(file):
     path = file('{"price": 0.12345678901234567891, "sales": [{"day": "03/04/2026"}, {"day": "25/04/2026"}]}')
     rows, _ = read(FileSpout(path, of=Sale, format=Json(each="sales", envelope=["price"])))
