@@ -20,6 +20,7 @@ from servers.minio import BUCKET, USER, Minio
 from kit.chaos import Arena, wait
 from kit.connectors import reading
 from kit.flaky_proxy import FlakyProxy
+from kit.items import EVENTS, message
 from kit.needs import started
 from kit.reading import read
 from rainband.cli.main import run
@@ -193,6 +194,15 @@ class BucketContract:
         assert source.partitions() == [name]
         assert not source.open(name, first.reader.position).read(10)
         assert not [request for request in store.proxy.requests if "a.jsonl" in request]
+
+    @pytest.mark.parametrize(("name", "encode"), [("a.json", bytes), ("a.json.gz", gzip.compress)])
+    def test_reading_resumes_inside_a_document(self, store, url, name, encode):
+        store.files.pipe_file(f"{url}/{name}", encode(message(range(5)).encode()))
+        spout = FileSpout(url, format=EVENTS)
+        with reading(spout) as first:
+            rows = first.read(2)
+        with reading(spout, first.reader.position) as second:
+            assert rows + second.take(3) == [(number, "a") for number in range(5)]
 
     @pytest.mark.parametrize("name", ["a.jsonl", "a.jsonl.gz"])
     def test_an_object_with_content_encoding_is_read_in_blocks(self, store, url, name, monkeypatch):
