@@ -3,9 +3,11 @@
 import subprocess
 import sys
 
+from kit.items import message
+
 PROGRAM = """
 from rainband import TopologyBuilder
-from rainband.formats import Csv
+from rainband.formats import Csv, Json
 from rainband.sinks import PrintSink
 from rainband.sources import FileSpout
 
@@ -25,6 +27,12 @@ def local(folder, arguments, text="", options=()):
 def test_standard_input_gives_its_fields_and_rows(tmp_path):
     done = local(tmp_path, '"-", format=Csv()', "a;b\n1;2\n3;4")
     assert (done.returncode, done.stdout[:12]) == (0, "a,b\n1,2\n3,4\n"), done.stderr
+
+
+def test_fields_are_inferred_from_a_document_that_is_larger_than_a_pipe(tmp_path):
+    text = message([1, 2], "a" * 100_000, indent=2) + message([3], "b" * 5_000_000)
+    done = local(tmp_path, '"-", format=Json(each="events")', text)
+    assert (done.returncode, done.stdout[:9]) == (0, "id\n1\n2\n3\n"), done.stderr
 
 
 def test_real_workers_print_their_rows_but_not_their_logs(tmp_path):

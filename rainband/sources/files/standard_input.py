@@ -5,37 +5,47 @@ from __future__ import annotations
 import io
 import os
 import select
+import time
 from dataclasses import replace
 from functools import cache
+from itertools import islice
 from typing import IO, Any, cast
 
 from rainband import UsageError
 from rainband.formats.fields import Decoded
+from rainband.formats.splitting import JsonSplitter
 from rainband.sources.contract import Block, Reader, Source, SourceContext
 from rainband.sources.files.source import Records, decode_text_again, format_of, records_of
 from rainband.sources.files.streams import PIECE, Content
-from rainband.sources.files.text import TextOptions
+from rainband.sources.files.text import BLOCK_BYTES, TextOptions, TextRecords
 
 NAME = "standard input"
+LARGE_RECORD_WAIT_S = 0.25
 
 
 class Pipe(io.RawIOBase):
-    """Gives what has arrived, without waiting for more."""
+    """Returns what has arrived, and waits for more only until `deadline`."""
 
     def __init__(self) -> None:
         self.peeked = b""
         self.ended = False
+        self.deadline = 0.0
 
-    def peek(self) -> bytes:
-        """Wait for the first two lines, and leave them to be read."""
-        while self.peeked.count(b"\n") < 2 and len(self.peeked) < PIECE and (data := os.read(0, PIECE)):
+    def peek(self, keys: list[str] | None = None) -> bytes:
+        """Wait for two lines, or a whole document with the `keys` of `Json(each=)`, and leave them to be read."""
+        while keys and not (self.ended or JsonSplitter(keys).split(self.peeked, 1, False).records):
+            if len(self.peeked) > TextOptions.bytes_max:
+                break
+            self.deadline = time.monotonic() + LARGE_RECORD_WAIT_S
+            self.peeked = b"".join(islice(iter(self.read, b""), 256))
+        while not keys and self.peeked.count(b"\n") < 2 and len(self.peeked) < PIECE and (data := os.read(0, PIECE)):
             self.peeked += data
         return self.peeked
 
     def read(self, size: int = PIECE) -> bytes:
         data, self.peeked = self.peeked, b""
-        if not data and not self.ended and select.select([0], [], [], 0)[0]:
-            data = os.read(0, size)
+        if not data and not self.ended and select.select([0], [], [], max(0, self.deadline - time.monotonic()))[0]:
+            data = os.read(0, min(size, PIECE))
             self.ended = not data
         return data
 
@@ -75,6 +85,9 @@ class PipeReader(Reader):
 
     def read(self, limit: int) -> Block | tuple[()]:
         final = pipe().ended
-        block = self.records.take(NAME, limit, final)
+        records = self.records
+        if isinstance(records, TextRecords) and (records.too_large or len(records.buffer) > BLOCK_BYTES):
+            pipe().deadline = time.monotonic() + LARGE_RECORD_WAIT_S  # or each 64 kB would cost a copy of the buffer
+        block = records.take(NAME, limit, final)
         self.ended = final and block is None
         return block or ()
