@@ -5,7 +5,6 @@ from __future__ import annotations
 import io
 import os
 import select
-import time
 from dataclasses import replace
 from functools import cache
 from itertools import islice
@@ -20,31 +19,35 @@ from rainband.sources.files.streams import PIECE, Content
 from rainband.sources.files.text import BLOCK_BYTES, TextOptions, TextRecords
 
 NAME = "standard input"
-LARGE_RECORD_WAIT_S = 0.25
+BURST_READS = 256
+BURST_WAIT_S = 0.01
 
 
 class Pipe(io.RawIOBase):
-    """Returns what has arrived, and waits for more only until `deadline`."""
+    """Returns what has arrived. Only the next `waits_left` reads wait briefly for the writer."""
 
     def __init__(self) -> None:
         self.peeked = b""
         self.ended = False
-        self.deadline = 0.0
+        self.waits_left = 0
 
     def peek(self, keys: list[str] | None = None) -> bytes:
         """Wait for two lines, or a whole document with the `keys` of `Json(each=)`, and leave them to be read."""
-        while keys and not (self.ended or JsonSplitter(keys).split(self.peeked, 1, False).records):
+        splitter = JsonSplitter(keys)
+        while keys and not (self.ended or splitter.split(self.peeked, 1, False).records):
             if len(self.peeked) > TextOptions.bytes_max:
                 break
-            self.deadline = time.monotonic() + LARGE_RECORD_WAIT_S
-            self.peeked = b"".join(islice(iter(self.read, b""), 256))
+            select.select([0], [], [])
+            self.waits_left = BURST_READS
+            self.peeked = b"".join(islice(iter(self.read, b""), BURST_READS))
         while not keys and self.peeked.count(b"\n") < 2 and len(self.peeked) < PIECE and (data := os.read(0, PIECE)):
             self.peeked += data
         return self.peeked
 
     def read(self, size: int = PIECE) -> bytes:
         data, self.peeked = self.peeked, b""
-        if not data and not self.ended and select.select([0], [], [], max(0, self.deadline - time.monotonic()))[0]:
+        self.waits_left -= 1
+        if not data and not self.ended and select.select([0], [], [], BURST_WAIT_S if self.waits_left >= 0 else 0)[0]:
             data = os.read(0, min(size, PIECE))
             self.ended = not data
         return data
@@ -86,8 +89,8 @@ class PipeReader(Reader):
     def read(self, limit: int) -> Block | tuple[()]:
         final = pipe().ended
         records = self.records
-        if isinstance(records, TextRecords) and (records.too_large or len(records.buffer) > BLOCK_BYTES):
-            pipe().deadline = time.monotonic() + LARGE_RECORD_WAIT_S  # or each 64 kB would cost a copy of the buffer
+        is_large = isinstance(records, TextRecords) and (records.too_large or len(records.buffer) > BLOCK_BYTES)
+        pipe().waits_left = BURST_READS if is_large else 0  # otherwise, each 64 kB would cost a copy of the buffer
         block = records.take(NAME, limit, final)
         self.ended = final and block is None
         return block or ()
