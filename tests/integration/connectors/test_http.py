@@ -278,10 +278,10 @@ def test_a_webhook_serves_a_renewed_certificate_once_its_key_has_come(tmp_path):
 
 
 @pytest.mark.parametrize("has_state", [True, False])
-def test_items_survive_a_kill(client, cluster, tmp_path, has_state):
+def test_items_survive_a_kill(client, shared_cluster, tmp_path, has_state):
     def post(body):
         with suppress(httpx.TransportError):
             return client.post("/", content=body).json() == {"rows": len(json.loads(body)["events"])}
 
     spout = WebhookSpout(client.base_url.port, of=Note, format=EVENTS)
-    check_items(cluster, tmp_path, spout, lambda body: until(lambda: post(body)), has_state)
+    check_items(shared_cluster, tmp_path, spout, lambda body: until(lambda: post(body)), has_state)

@@ -236,7 +236,7 @@ def test_failover_contract(server, monkeypatch):
 
 
 @pytest.mark.parametrize("has_state", [True, False])
-def test_items_survive_a_kill(server, cluster, tmp_path, has_state):
+def test_items_survive_a_kill(server, shared_cluster, tmp_path, has_state):
     topic = Topic(server, f"items-{has_state}", format=EVENTS)
     with writing(MqttSink(topic.name, url=server.url, format=Raw())) as write:
-        check_items(cluster, tmp_path, topic.spout, lambda body: write("value", [(body,)]), has_state)
+        check_items(shared_cluster, tmp_path, topic.spout, lambda body: write("value", [(body,)]), has_state)

@@ -513,7 +513,8 @@ def test_a_hung_node_is_passed_and_then_tried_last(server, monkeypatch):
 
 
 @pytest.mark.parametrize("has_state", [True, False])
-def test_items_survive_a_kill(server, cluster, tmp_path, has_state):
+def test_items_survive_a_kill(server, tmp_path, has_state):
     stream = Stream(server)
     spout = stream.spout(format=EVENTS)
-    check_items(cluster, tmp_path, spout, lambda body: stream.send([body]), has_state, replays=True)
+    with LocalCluster() as cluster:
+        check_items(cluster, tmp_path, spout, lambda body: stream.send([body]), has_state, replays=True)

@@ -329,7 +329,7 @@ def test_failover_contract(server):
 
 
 @pytest.mark.parametrize("has_state", [True, False])
-def test_items_survive_a_kill(server, cluster, tmp_path, has_state):
+def test_items_survive_a_kill(server, shared_cluster, tmp_path, has_state):
     spout = RabbitSpout(Queue(server, "items").name, url=server.url, of=Note, format=EVENTS)
     with channel_of(server) as channel:
-        check_items(cluster, tmp_path, spout, lambda body: channel.basic_publish("", "items", body), has_state)
+        check_items(shared_cluster, tmp_path, spout, lambda body: channel.basic_publish("", "items", body), has_state)
