@@ -24,11 +24,16 @@ ESCAPED_QUOTES = re.compile(rb'(?:""[^"]*){1,1000}')  # each repetition takes me
 QUOTE_CONTEXT = 5  # bytes of a closing quote and the longest delimiter
 JSON_TOKEN = re.compile(rb'\\["\\]|["{}\n]')
 NOT_TOKENS = bytes(set(range(256)).difference(b'"{}\n'))
+# Python's own escapes resolve JSON's in one pass: a quote becomes "a", so an escaped one turns into a bell.
+TO_ESCAPES = bytes(dict(zip(b'\\"{}\n', b"\\a\"'n", strict=True)).get(byte, ord("b")) for byte in range(256))
+FROM_ESCAPES = bytes.maketrans(b"a\"'n", b'"{}\n')
 CLOSED_TEXT = re.compile(rb'"[^"\n]*["\n]')
-NEXT_ITEM = re.compile(rb",\s*\{[^:]{0,64}")  # up to the end of its first key
+NEXT_ITEM = re.compile(rb',\s*+\{\s*"[^:]{0,64}')  # up to the end of its first key
+NEXT_MEMBER = re.compile(rb':\s*+\{\s*"[^:]{0,64}')
 MISPLACED_LINE = re.compile(rb"\n[{\[](?:(?<=[^,\[:\s]\n.)|(?<=[^,\[:\s]\r\n.))")  # which no valid value contains
 PARSED_MAX = 1 << 20  # bytes, whose values may take 25 times as much memory
 STRIDE_MIN, STRIDE_MAX = 256, 1 << 16
+scan = json.JSONDecoder().raw_decode
 parse_raw = msgspec.json.Decoder(msgspec.Raw).decode
 
 
@@ -183,7 +188,6 @@ class JsonSplitter(LineSplitter):
         return _cut(data, islice(self._spans(data, final), limit))
 
     def _spans(self, data: bytes, final: bool) -> Iterator[tuple[int, int]]:
-        scan = json.JSONDecoder().raw_decode
         text = ""  # a window of the data from `base` on, with one character for each byte
         base = end = 0
         while (gap := self.gap.match(data, end)) and (start := gap.end()) < len(data):
@@ -192,9 +196,7 @@ class JsonSplitter(LineSplitter):
             try:
                 end = base + scan(text, start - base)[1]
             except (ValueError, RecursionError):
-                end = _Braces().end(data, start) if text[start - base] == "{" else _line_end(data, start, final)
-                if text[start - base] == "[":
-                    end = _Braces().end(data.translate(AS_BRACES), start)
+                end = _find_value_end(data, start, final)
                 stop = len(data) if end < 0 else end
                 if self.key is not None and ((final and end < 0) or MISPLACED_LINE.search(data, start, stop)):
                     following = re.compile(rb'\n[{\[](?:\r?\n|.*?"%b)' % self.key).search(data, start, stop)
@@ -222,7 +224,8 @@ class _Braces:
         while start < len(data):
             if self.depth and not (self.in_text or self.escaping):
                 start = _pass_items(data, start)
-            next_item = NEXT_ITEM.search(data, start + stride, start + stride + stride // 4)
+            window = start + stride, start + stride + stride // 4
+            next_item = NEXT_ITEM.search(data, *window) or NEXT_MEMBER.search(data, *window)
             stop = next_item.start() if next_item else start + stride
             if self.depth and self._pass_over(data[start + self.escaping : stop]):
                 start, stride = stop, min(2 * stride, STRIDE_MAX)
@@ -237,8 +240,13 @@ class _Braces:
     def _pass_over(self, piece: bytes) -> bool:
         """Count the braces of a piece in bulk. Returns False, and changes nothing, if the object may end in it."""
         if b"\\" in piece:
-            piece = piece.replace(b"\\\\", b"__").replace(b'\\"', b"__")
-        tokens = (b'"' if self.in_text else b"") + piece.translate(None, NOT_TOKENS)
+            piece = (piece + b" ").translate(TO_ESCAPES).decode("unicode_escape").encode()
+            tokens = piece.translate(FROM_ESCAPES, b"b\a\b\\")
+            is_escaping = piece.endswith(b"\b")
+        else:
+            tokens = piece.translate(None, NOT_TOKENS)
+            is_escaping = False
+        tokens = (b'"' if self.in_text else b"") + tokens
         closed = tokens.rstrip(b'"')
         if 2 * closed.count(b'""') == closed.count(b'"'):  # no string contains a brace
             tokens = closed.translate(None, b'"') + tokens[len(closed) :]
@@ -250,7 +258,7 @@ class _Braces:
             return False
         self.depth += braces.count(b"{") - braces.count(b"}")
         self.in_text = bool(open_quote)
-        self.escaping = piece.endswith(b"\\")
+        self.escaping = is_escaping
         return True
 
     def _find_end(self, data: bytes) -> int:
@@ -277,11 +285,21 @@ def json_splitter(head: bytes) -> LineSplitter:
     return LineSplitter() if any(is_whole) and not opens_array and not lines[0].endswith(b"},") else JsonSplitter()
 
 
+def _find_value_end(data: bytes, start: int, final: bool) -> int:
+    """Return the end of a JSON value that is broken or too large to parse, or -1 if more data is needed."""
+    if data[start] in b"{[":
+        return _Braces().end(data.translate(AS_BRACES) if data.startswith(b"[", start) else data, start)
+    with suppress(ValueError):  # a long string
+        return start + scan(data[start : _line_end(data, start, True)].decode("latin-1"))[1]
+    return _line_end(data, start, final)
+
+
 def _pass_items(data: bytes, start: int) -> int:
-    """Skip the items after the comma at `start` that share their first key. If they parse, their braces balance."""
-    while (item := NEXT_ITEM.match(data, start)) and (stop := data.rfind(item[0], start + 1, start + STRIDE_MAX)) > 0:
+    """Skip objects with the same first key, from a comma or colon at `start`. If they parse, their braces balance."""
+    pattern, frame = (NEXT_MEMBER, b'{""%b:0}') if data.startswith(b":", start) else (NEXT_ITEM, b"[0%b]")
+    while (item := pattern.match(data, start)) and (stop := data.rfind(item[0], start + 1, start + STRIDE_MAX)) > 0:
         try:
-            parse_raw(b"[0%b]" % data[start:stop])
+            parse_raw(frame % data[start:stop])
         except (msgspec.DecodeError, RecursionError):
             break
         start = stop

@@ -48,7 +48,7 @@ class ItemRecords(TextRecords):
         self.item_check = _checksum(runs)
         if self.taken > 1:
             return block
-        # A file's first row may wait long, and must not keep its document in memory.
+        # A file's first row may be held for a long time, and must not keep its document in memory.
         rows, origin, text = block.decode(), block.origin(0), block.raw(0)
         return Block(block.records, lambda _: rows, lambda _: origin, raw=lambda _: text, state=lambda _: (path, None))
 

@@ -17,11 +17,10 @@ def make_value(random, depth):
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_skipping_stops_behind_the_object_however_it_is_cut(seed):
+def test_skipping_stops_after_the_object_however_it_is_cut(seed):
     random = Random(seed)
-    text = json.dumps(
-        {"values": [{"item": make_value(random, 3)} for _ in range(30)]}, indent=seed % 2 or None
-    ).encode()
+    items = [{"item": make_value(random, 3)} for _ in range(30)]
+    text = json.dumps({"values": items if seed % 3 else dict(enumerate(items))}, indent=seed % 2 or None).encode()
     data = text * 2
     size = random.choice([7, 300, 5000, len(data)])
     splitter = JsonSplitter()
@@ -31,7 +30,7 @@ def test_skipping_stops_behind_the_object_however_it_is_cut(seed):
 
 def test_values_are_found_beyond_the_parsed_window(monkeypatch):
     monkeypatch.setattr(splitting, "PARSED_MAX", 64)
-    values = [value for size in range(100) for value in ({"text": "}" * size}, 123456)]
+    values = [value for size in range(100) for value in ({"text": "}" * size}, 123456, "a" * size)]
     records = JsonSplitter().split(json.dumps(values).encode(), 1000, True).records
     assert list(map(json.loads, records)) == values
 
