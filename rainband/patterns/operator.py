@@ -13,6 +13,7 @@ from rainband import ListEditor, Operator, Scope, Tuple
 from rainband.patterns.attempts import Matcher
 from rainband.patterns.bundles import first_attempt, first_of, first_tuple, merged, size_of, without_first
 from rainband.patterns.pattern import Pattern
+from rainband.state.input_copies import InputCopier
 
 OLDEST: Final = "oldest"
 ALL: Final = 1 << 60
@@ -25,6 +26,7 @@ class PatternOperator(Operator):
 
     attempts: ListEditor
     matcher: Matcher
+    element_copier: InputCopier
 
     def __init__(self, bolt: Any) -> None:
         super().__init__(bolt)
@@ -55,6 +57,7 @@ class PatternOperator(Operator):
         bolt = self.bolt
         self.attempts = scope.list_editor("_attempts")
         self.matcher = Matcher(bolt.pattern, bolt.element_of if self.bolt_defines("element_of") else None, self.key)
+        self.element_copier = InputCopier(scope.context)
         self.within_s = float(bolt.within_s)
         self.overlap = bool(bolt.overlap)
         self.max_attempts = bolt.max_attempts
@@ -65,7 +68,7 @@ class PatternOperator(Operator):
 
     def receive(self, tup: Tuple) -> None:
         matcher, time = self.matcher, tup.time
-        matcher.look_at(tup)
+        matcher.look_at(self.element_copier.copy(tup))
         stored: list[Any] = self.attempts.read()
         before = self.separated(stored, time)
         kept: list[Any] = []

@@ -14,7 +14,7 @@ class Matching(Steps, PatternBolt):
         return [condition for step in self.pattern.steps for condition in (step.condition, *step.forbidden)]
 
     def element_of(self, tup: Tuple) -> Any:
-        return self.chain.read_shared(tup)  # a condition may read the whole match for each element
+        return self.chain.read_shared(tup)  # the operator has copied it
 
     def match(self, match: Match[Any, Any]) -> None:
         self.chain.push(match)

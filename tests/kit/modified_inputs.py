@@ -18,6 +18,7 @@ from rainband import (
     WindowedBolt,
 )
 from rainband.aggregates import Aggregate
+from rainband.patterns import Pattern
 from rainband.streams import Latest, StreamBuilder
 from rainband.tables import EnrichBolt
 
@@ -342,6 +343,14 @@ def cached_row(job):
 @expects(119, 119, 119)
 def load_of_a_side_input(job):
     return job.orders(3).map(lambda order, cents: cents, side=Latest(job.orders(), load=gross), parallelism=3)
+
+
+@expects(119)
+def retried_condition_of_a_pattern(job):
+    fail_once = FailOnce()
+    pattern = Pattern("order", lambda order: fail_once(gross(order)))
+    matches = job.orders().key_by("shop").match(pattern, within_s=5, lateness_s=0)
+    return matches.map(lambda match: match["order"][0]["cents"])
 
 
 def add_order(total, order):
