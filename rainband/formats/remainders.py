@@ -15,6 +15,9 @@ from rainband.messaging.values import PLAIN_TYPES, check_value, encode_rows
 from rainband.models import PYDANTIC, family_of, field_names, has_code, other_attributes
 from rainband.state.values import same
 
+COMPARED_MAX = 32  # items. A larger collection is probably a table that all rows share
+SELF_CONTAINED = ("logging", "_thread")  # the modules of loggers and locks, which hold nothing of a record
+
 
 class RemainderWriter:
     """Makes the remainders of one model's instances. With `is_input`, their rows have what the model was given."""
@@ -26,11 +29,16 @@ class RemainderWriter:
         self.is_pydantic = family_of(model) == PYDANTIC
         self.has_only_fields = self.is_pydantic and not has_code(model) and model.model_config.get("extra") != "allow"
         self.names = frozenset(field_names(model))
+        converted = {field.name for field in getattr(model, "__attrs_attrs__", ()) if field.converter}
+        self.unconverted = self.names - converted  # a hook gets these as the model was given them
         # Rows with the same unset fields share their `__dict__`, which spares the garbage collector.
         self.of_unset = lru_cache(4096)(lambda unset: {"remainder": write_header(self.name, unset)})
 
-    def write(self, made: Any, row: Mapping[str, Any] | None = None, has_lost_input: bool = False) -> str | bytes:
-        """Return the remainder of `made`. `row` is needed unless it has exactly the instance's fields."""
+    def write(self, made: Any, row: Mapping[str, Any] | None = None, changed: Any = None) -> str | bytes:
+        """Return the remainder of `made`. `row` is needed unless it has exactly the instance's fields.
+
+        `changed` has the earlier values of the fields that its hooks have changed, or is None if they are unknown.
+        """
         attributes = other_attributes(made)
         unset: Any = ()
         extras = None
@@ -39,7 +47,7 @@ class RemainderWriter:
             extras = made.__pydantic_extra__
             attributes.update(made.__pydantic_private__ or ())
         values: tuple[Any, ...] = ()
-        carried = left_behind = at_default = fields = values
+        carried = left_behind = at_default = fields = earlier = values
         for name, value in attributes.items():
             kind = value.__class__
             if kind in PLAIN_TYPES or (_may_be_immutable(kind) and _is_immutable(value) and not check_value(value)):
@@ -49,6 +57,8 @@ class RemainderWriter:
                 at_default += (name,)
             else:
                 left_behind += (name,)
+        is_lost = changed is None or bool(changed)
+        needed = self._select_earlier(made, left_behind, changed) if is_lost and left_behind else None
         if row is not None:
             for name in field_names(self.model):
                 if same(value := getattr(made, name, UNSET), row.get(name, UNSET)):
@@ -58,12 +68,33 @@ class RemainderWriter:
                     values += (value,)
                 else:
                     left_behind += (name,)
+        if needed:
+            earlier = tuple(needed)
+            values += tuple(needed.values())
         if extras:
             values += ({name: value for name, value in extras.items() if check_value(value) is None},)
         header = write_header(
-            self.name, unset, carried, left_behind, at_default, fields, bool(extras), self.is_input, has_lost_input
+            self.name, unset, carried, left_behind, at_default, fields, bool(extras), self.is_input, is_lost, earlier
         )
         return header.encode() + b"\0" + encode_rows([values]) if values else header
+
+    def _select_earlier(self, made: Any, left_behind: tuple[str, ...], changed: Any) -> dict[str, Any]:
+        """The values with which a second run of the hooks gets the same attributes, or else notices that it has not."""
+        attributes = {name: getattr(made, name) for name in left_behind}
+        if changed is None:
+            collections = [pair for pair in attributes.items() if type(pair[1]) in (list, dict, set)]
+            return {name: value for name, value in collections if len(value) <= COMPARED_MAX and not check_value(value)}
+        if all(type(value).__module__ in SELF_CONTAINED for value in attributes.values()):
+            return {}
+        return {name: value for name, value in changed.items() if name in self.unconverted and not check_value(value)}
+
+    def find_changes(self, made: Any, before: Mapping[str, Any] | None) -> dict[str, Any] | None:
+        """Return `changed` for `write`, from the fields as they were `before` the hooks."""
+        if before is None:
+            return None
+        if self.is_pydantic and same(before, made.__dict__):
+            return {}
+        return {name: value for name, value in before.items() if not same(value, getattr(made, name, UNSET))}
 
 
 writer_of: Callable[..., RemainderWriter] = lru_cache(256)(RemainderWriter)

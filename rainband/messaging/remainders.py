@@ -21,7 +21,7 @@ CURRENT, DEPLOYED, MODEL_CHANGED = range(3)  # what has happened since the insta
 
 
 class Header(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True):
-    """Names the parts of an instance. The values are those of `attributes`, then of `fields`, then a dict of extras."""
+    """Names an instance's parts. The values are those of `attributes`, `fields` and `earlier`, then a dict of extras."""
 
     model: str
     unset: tuple[str, ...] = ()
@@ -32,6 +32,7 @@ class Header(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True):
     has_extras: bool = False
     is_input: bool = False  # the row has what the model was given, and not what it has made
     has_lost_input: bool = False  # the model has replaced a value, so a second run may give other attributes
+    earlier: tuple[str, ...] = ()  # for a second run: the fields before the hooks, or else attributes to compare
     age: int = CURRENT
 
 
@@ -76,5 +77,5 @@ def values_by_name(remainder: Any) -> dict[str, Any]:
         with suppress(WireError):
             (values,) = decode_rows(data)
             extras: dict[str, Any] = values[-1] if header.has_extras else {}
-            return extras | dict(zip(header.attributes + header.fields, values, strict=False))
+            return extras | dict(zip(header.attributes + header.fields + header.earlier, values, strict=False))
     return {}

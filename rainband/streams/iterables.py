@@ -13,6 +13,7 @@ from rainband import EventTime, TopologyContext, Tuple
 from rainband.formats import Fields
 from rainband.sources import IterableSpout, SourceContext, SourceSpout
 from rainband.sources.iterables import AsTheyAre
+from rainband.state.input_copies import copy_input
 from rainband.streams.converting import ModelConverter
 from rainband.streams.elements import VALUE, field_of, fields_of
 from rainband.streams.links import Reader
@@ -60,7 +61,7 @@ class ElementReader:
         return ElementReader, (self.inlet,)
 
     def __call__(self, row: Tuple) -> Any:
-        return self.reader.read(row)
+        return self.reader.read(copy_input(row))  # a model may change the values that it gets
 
 
 def call_with_element(function: Any, element: Any) -> object:
