@@ -21,7 +21,7 @@ CURRENT, DEPLOYED, MODEL_CHANGED = range(3)  # what has happened since the insta
 
 
 class Header(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True):
-    """Names an instance's parts. The values are those of `attributes`, `fields` and `earlier`, then a dict of extras."""
+    """Names an instance's parts. The values are those of `attributes`, `fields` and `earlier`, then the extras."""
 
     model: str
     unset: tuple[str, ...] = ()

@@ -93,9 +93,9 @@ def test_a_mutable_attribute_comes_from_the_original_values(model):
 
 
 @pytest.mark.parametrize("count", [-1, 1])
-def test_a_passed_instance_whose_attribute_is_lost_gives_a_notice(count):
+def test_a_passed_instance_whose_attribute_is_lost_gives_a_notice(count, caplog):
     errors = errors_of([Repaired(3, count, ["a"])], Repaired)
-    assert ("gave _problems another value" in repr(errors)) == (count < 0)
+    assert ("gave _problems another value" in repr(errors)) == ("may be wrong" in caplog.text) == (count < 0)
 
 
 def test_a_mutable_attribute_agrees_with_a_generated_field():
