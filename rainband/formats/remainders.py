@@ -12,7 +12,7 @@ from msgspec import UNSET
 from rainband.formats.plain import SCALARS
 from rainband.messaging.remainders import write_header
 from rainband.messaging.values import PLAIN_TYPES, check_value, encode_rows
-from rainband.models import PYDANTIC, family_of, field_names, has_code, other_attributes
+from rainband.models import PYDANTIC, family_of, field_names, has_code, layout_of, other_attributes
 from rainband.state.values import same
 
 COMPARED_MAX = 32  # items. A larger collection is probably a table that all rows share
@@ -33,6 +33,7 @@ class RemainderWriter:
         self.unconverted = self.names - converted  # a hook gets these as the model was given them
         # Rows with the same unset fields share their `__dict__`, which spares the garbage collector.
         self.of_unset = lru_cache(4096)(lambda unset: {"remainder": write_header(self.name, unset)})
+        self.last_shape: tuple[int, Any, dict[str, Any]] = (-1, (), {})
 
     def write(self, made: Any, row: Mapping[str, Any] | None = None, changed: Any = None) -> str | bytes:
         """Return the remainder of `made`. `row` is needed unless it has exactly the instance's fields.
@@ -77,6 +78,23 @@ class RemainderWriter:
             self.name, unset, carried, left_behind, at_default, fields, bool(extras), self.is_input, is_lost, earlier
         )
         return header.encode() + b"\0" + encode_rows([values]) if values else header
+
+    def write_unchanged(self, made: Any) -> dict[str, Any]:
+        """Return the `__dict__` of a `ModelRow`. It is reused while the same attributes stay behind."""
+        parts = getattr(made, "__dict__", ())
+        size, kinds, written = self.last_shape
+        if len(parts) == size:
+            for name, kind in kinds:
+                if type(getattr(made, name, None)) is not kind or name not in parts:
+                    break
+            else:
+                return written
+        written = {"remainder": self.write(made, changed={})}
+        if type(written["remainder"]) is str and not layout_of(self.model)[1]:
+            kinds = [(name, type(getattr(made, name))) for name in parts if name not in self.names]
+            if not any(_may_be_immutable(kind) for _, kind in kinds) and (not parts or self.names.issubset(parts)):
+                self.last_shape = len(parts), kinds, written
+        return written
 
     def _select_earlier(self, made: Any, left_behind: tuple[str, ...], changed: Any) -> dict[str, Any]:
         """The values with which a second run of the hooks gets the same attributes, or else notices that it has not."""

@@ -168,6 +168,20 @@ def test_a_generated_field_agrees_with_its_attribute(tmp_path):
 
 
 @dataclass
+class Varied:
+    kind: int
+
+    def __post_init__(self):
+        if self.kind:
+            self.note = [None, ["list"], "text", {"a": 1}][self.kind]
+
+
+def test_rows_of_one_model_may_have_different_attributes():
+    rows = [{"kind": kind} for kind in (0, 1, 1, 2, 3, 0, 2, 1)]
+    assert read(rows, Varied, vars) == [vars(Varied(**row)) for row in rows]
+
+
+@dataclass
 class Coded:
     code: str
     price: float
