@@ -15,6 +15,7 @@ from rainband.retry_after import asked_wait_s
 CAUSES_MAX = 5
 MEMBERS_MAX = 5  # of an exception group, in a message
 SIMILARITY_MIN = 0.7  # of a known name to the given one, as difflib measures it
+SIMILARITY_OTHER_INITIAL_MIN = 0.75
 SIMILARITY_SHORT_MIN = 0.6  # for names of up to three letters, where one wrong letter makes more of a difference
 # People do not escape @ and / in passwords, so one ends at the last @. Digits before a path are a port.
 URL_PASSWORD = re.compile(r"""(://[^\s:/"\[]{0,256}:)(?!\d{1,5}[/,'?])[^\s"]{1,2048}(?=@)""", re.ASCII)
@@ -417,5 +418,7 @@ def closest(name: str, known: Sequence[str]) -> str:
     if not family:
         family, tail = {other: other for other in known}, name
     close = get_close_matches(tail, family, 1, SIMILARITY_SHORT_MIN if len(tail) <= 3 else SIMILARITY_MIN)
+    if close and tail != name and close[0][:1] != tail[:1]:  # topology.ackers is not topology.packages
+        close = get_close_matches(tail, close, 1, SIMILARITY_OTHER_INITIAL_MIN)
     lacking = [other for other in known if other.endswith("." + name)]
     return family[close[0]] if close else lacking[0] if lacking else ""
