@@ -51,6 +51,7 @@ def test_kafka_decodes_a_sent_message(options, message, row):
         assert job.written() == [row]
 
 
+@pytest.mark.slow
 def test_other_connectors_decode_it_without_metadata():
     pytest.importorskip("paho")
     file = FileSpout("visits.jsonl", of=Visit, metadata=["path"], check=False)
