@@ -196,10 +196,11 @@ class Observer:
         return fresh
 
     def wrap_execute(self, component: str, task: int, execute: Callable[..., Any]) -> Callable[..., Any]:
-        manual = isinstance(getattr(execute, "__self__", None), ManualBolt)
+        method = getattr(execute, "callback", execute)  # inside a CopyingCall
+        manual = isinstance(getattr(method, "__self__", None), ManualBolt)
         if component == "letters":
             return execute
-        if execute.__name__ == "execute_batch":
+        if method.__name__ == "execute_batch":
             return lambda tups: self.execute_batch(task, tups, execute)
         return lambda tup: self.execute(task, tup, execute, manual, component)
 
