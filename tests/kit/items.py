@@ -3,20 +3,10 @@
 import json
 
 from kit.connectors import until
-from kit.reading import keeping, kept
-from rainband import Bolt
+from kit.reading import WriteIds, keeping, kept
 from rainband.formats import Json
 
 EVENTS = Json(each="events", envelope=["text"])
-
-
-class WriteIds(Bolt):
-    def __init__(self, path):
-        self.path = path
-
-    def execute(self, tup):
-        with self.path.open("a") as file:
-            file.write(f"{tup[0]}\n")
 
 
 def message(ids, text="a", **options):

@@ -1,6 +1,6 @@
 """Runs a source under a bolt that keeps its rows, in virtual time."""
 
-from rainband import ListState, StatefulBolt, TopologyBuilder, complete_topology
+from rainband import Bolt, ListState, StatefulBolt, TopologyBuilder, complete_topology
 
 
 class Keep(StatefulBolt):
@@ -8,6 +8,15 @@ class Keep(StatefulBolt):
 
     def execute(self, tup):
         self.rows.append(tup.values)
+
+
+class WriteIds(Bolt):
+    def __init__(self, path):
+        self.path = path
+
+    def execute(self, tup):
+        with self.path.open("a") as file:
+            file.write(f"{tup[0]}\n")
 
 
 def keeping(spout, tasks=1, config=None, bolt=None):
