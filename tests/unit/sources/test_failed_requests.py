@@ -239,8 +239,9 @@ def test_no_failed_download_is_damage(store, suffix, kind):
 
 
 @pytest.mark.parametrize("suffix", ["parquet", "avro"])
-def test_a_gzipped_table_gets_a_clear_error(store, suffix):
-    store.objects = {f"in/1.{suffix}": gzip.compress(encode_row(suffix))}
+@pytest.mark.parametrize("mtime", [0, 2])  # where Avro has the size of its header
+def test_a_gzipped_table_gets_a_clear_error(store, suffix, mtime):
+    store.objects = {f"in/1.{suffix}": gzip.compress(encode_row(suffix), mtime=mtime)}
     with pytest.raises(UsageError, match="is gzipped"):
         FileSpout("flaky://in")
     _, [(_, reason)] = read(FileSpout("flaky://in", outputs=["n"]))
