@@ -44,7 +44,6 @@ from rainband.packaging.upload_check import UploadCheck, warn_of_variables
 from rainband.records.checkpoints import EVERYTHING
 from rainband.records.deploys import Submission
 from rainband.records.statistics import Statistics
-from rainband.supervisor.processes import environment
 from rainband.topology.graph import Topology
 from rainband.topology.plan import Plan
 
@@ -113,10 +112,13 @@ def submit_topology(options: SubmitOptions) -> int:
     adjustments = Adjustments(options.drop_state, renamed, options.skip_unloadable, options.from_last_checkpoint)
     code = load_code(options, output)
     with client_of(load_config(options.config_file, options.settings), options.seeds) as client:
-        supervisors = client.cluster().supervisors if code.variables else ()
-        for warning in warn_of_variables(code.variables, supervisors, environment(dict.fromkeys(code.variables, ""))):
-            output.note(f"warning: {warning}")
-            output.warnings.append(warning)
+        if code.variables:
+            from rainband.supervisor.processes import environment  # most submits need no code of the daemons
+
+            by_default = environment(dict.fromkeys(code.variables, ""))
+            for warning in warn_of_variables(code.variables, client.cluster().supervisors, by_default):
+                output.note(f"warning: {warning}")
+                output.warnings.append(warning)
         deploy = Deploy(client, code, adjustments, options, output)
         exit_code = deploy.run()
     if options.as_json:
