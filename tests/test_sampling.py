@@ -16,20 +16,20 @@ class Case(NamedTuple):
 
 
 def list_cases(path, marker):
-    return [Case(f"tests/{path}::test_it[{number}]", marker) for number in range(9)]
+    return [Case(f"tests/{path}::test_it[{number}]", marker) for number in range(18)]
 
 
 @pytest.mark.parametrize(
     ("path", "marker", "is_repeat", "count"),
     [
         ("unit/sql/test_joins.py", "slow", False, 3),
-        ("unit/sql/test_joins.py", "", False, 9),
+        ("unit/sql/test_joins.py", "", False, 18),
         ("unit/sql/test_joins.py", "", True, 3),
-        ("unit/test_growth.py", "skipif", True, 9),
-        ("unit/promises/test_stored_data.py", "slow", False, 9),
-        ("examples/test_guide.py", "slow", False, 9),
-        ("integration/test_kafka.py", "", False, 9),
-        ("faults/test_kills.py", "", False, 9),
+        ("unit/test_growth.py", "skipif", True, 18),
+        ("unit/promises/test_stored_data.py", "slow", False, 18),
+        ("examples/test_guide.py", "slow", False, 18),
+        ("integration/test_kafka.py", "", False, 18),
+        ("faults/test_kills.py", "", False, 18),
     ],
 )
 def test_only_costly_or_repeated_cases_are_sampled(path, marker, is_repeat, count):
@@ -38,6 +38,6 @@ def test_only_costly_or_repeated_cases_are_sampled(path, marker, is_repeat, coun
 
 def test_a_commit_repeats_its_sample_and_others_run_the_rest():
     cases = list_cases("simulation/test_streams.py", "")
-    samples = [draw_sample(cases, str(commit), is_repeat=False) for commit in range(20)]
+    samples = [draw_sample(cases, str(commit), is_repeat=False) for commit in range(40)]
     assert samples[0] == draw_sample(cases, "0", is_repeat=False)
     assert set().union(*samples) == set(cases)

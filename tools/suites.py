@@ -42,6 +42,7 @@ RUFF = Stage(
         | grep -vxFf tools/older-than-the-formatter.txt | xargs {BIN}/ruff format --quiet --check""",
 )
 MYPY = Stage("mypy", f"{BIN}/mypy")
+ENVIRONMENTS = [Stage("Beam's libraries", "make .venv/beam/made"), Stage("newest Python", "make .venv/newest/made")]
 KILL = "tests/integration/test_exactly_once.py::test_counts_are_exact_whatever_is_killed"
 IN_PROCESS = "tests/examples tests/unit"
 # The slow tests of each are a stage of their own, so that no core is idle at the end.
@@ -160,7 +161,7 @@ def full() -> list[Step]:
         Stage("Beam", f"{BEAM} -m 'not slow' tests/beam"),
         Stage("Beam's own tests", f"{beams_own(BEAMS_QUICK)} -k 'not with_sdf'"),
     ]
-    preparing = [Stage("Beam's libraries", "make .venv/beam/made"), Stage("newest Python", "make .venv/newest/made")]
+    preparing = list(ENVIRONMENTS)
     if IN_CI or shutil.which("npx"):  # like a test without its server, it is skipped only outside CI
         preparing.append(Stage("oxlint", "npx --yes oxlint@1.97.0"))
     # On a slow machine the real processes leave little CPU, so their lane ends first, and then helps the others.
@@ -179,7 +180,7 @@ def long() -> list[Step]:
 
 def before_ci() -> list[Step]:
     """Downloads mostly wait, and mypyc uses only one core at first."""
-    return [[[INSTALL], [Stage("servers", "make test-deps")], [Stage("manual", "make docs"), MYPY]]]
+    return [[[INSTALL], [Stage("servers", "make test-deps"), *ENVIRONMENTS], [Stage("manual", "make docs"), MYPY]]]
 
 
 def run_part(arguments: list[str], with_slow: bool) -> NoReturn:

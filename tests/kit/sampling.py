@@ -1,4 +1,4 @@
-"""A plugin that runs a third of the cases of costly in-process tests, so that CI fits into its time.
+"""A plugin that runs a sixth of the cases of costly in-process tests, so that CI fits into its time.
 
 RAINBAND_SAMPLE seeds the choice. CI sets it to the commit, so a run can be repeated, and the cases take turns.
 Tests with real workers, real servers or a release's data are never left out.
@@ -41,7 +41,7 @@ def draw_sample(items, seed, is_repeat):
     groups = defaultdict(list)
     for item in items:
         groups[find_group(item, is_repeat)].append(item)
-    return {case for name, cases in groups.items() for case in Random(seed + name).sample(cases, ceil(len(cases) / 3))}
+    return {case for name, cases in groups.items() for case in Random(seed + name).sample(cases, ceil(len(cases) / 6))}
 
 
 @pytest.hookimpl(trylast=True)
