@@ -41,13 +41,11 @@ def test_the_install_from_a_git_url_runs_the_first_job(tmp_path):
 
 def test_the_table_of_speed_has_the_stored_results():
     results = json.loads((ROOT / "docs" / "benchmarks" / "results.json").read_text())
-    for name in {"everyday", "whole-jobs"} & results.keys():
+    for name in "everyday", "whole-jobs":
         assert f"Measured with rainband {results['runs'][name]['rainband']} " in README
         assert results["runs"][name]["build"] in README
 
-    cells = []
-    if "everyday" in results:
-        cells += [results["everyday"]["rounds"]["words"][engine] for engine in ("streams", "pathway", "loop")]
+    cells = [results["everyday"]["rounds"]["words"][engine] for engine in ("streams", "pathway", "loop")]
     cells += [results["whole-jobs"]["orders"][engine] for engine in ("rainband", "pathway", "loop")]
     figures = re.findall(r"\| ([\d.]+) \(([\d.]+)–([\d.]+)\)", README.replace(",", ""))
     shown = [float(figure) for cell in figures for figure in cell]
