@@ -46,7 +46,7 @@ ENVIRONMENTS = [Stage("Beam's libraries", "make .venv/beam/made"), Stage("newest
 KILL = "tests/integration/test_exactly_once.py::test_counts_are_exact_whatever_is_killed"
 IN_PROCESS = "tests/examples tests/unit"
 # The slow tests of each are a stage of their own, so that no core is idle at the end.
-COSTLY_FOLDERS = ["tests/unit/local", "tests/examples", "tests/unit/promises", "tests/unit/state"]
+COSTLY_FOLDERS = ["tests/unit/promises", "tests/examples", "tests/unit/local", "tests/unit/state"]
 REAL_PROCESSES = "tests/faults tests/integration"
 STORES_IN_CI = (
     "tests/stores/quick tests/stores/test_cassandra.py::test_kills_and_deploys"
@@ -157,8 +157,8 @@ def full() -> list[Step]:
         Stage("slow tests", f"{slow} tests/unit {' '.join(f'--ignore={path}' for path in COSTLY_FOLDERS)}"),
         Stage("simulations", f"nice -n 5 {PLAIN} {patient} tests/simulation"),
         Stage("uncompiled tests", f"{uncompiled} -m 'not slow' {IN_PROCESS}"),
-        *(Stage(f"slow tests: {Path(path).name}", f"{slow} {path}") for path in COSTLY_FOLDERS),
         Stage("Beam", f"{BEAM} -m 'not slow' tests/beam"),
+        *(Stage(f"slow tests: {Path(path).name}", f"{slow} {path}") for path in COSTLY_FOLDERS),
         Stage("Beam's own tests", f"{beams_own(BEAMS_QUICK)} -k 'not with_sdf'"),
     ]
     preparing = list(ENVIRONMENTS)
