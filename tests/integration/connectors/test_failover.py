@@ -25,6 +25,8 @@ from rainband.sinks import RedisSink, SqlSink
 from rainband.sources import MySqlChanges, RedisStreamSpout, SqlSpout
 from rainband.tables import RedisTable
 
+pytestmark = pytest.mark.usefixtures("small_ca_bundle")
+
 
 @pytest.fixture(scope="module")
 def mariadb():

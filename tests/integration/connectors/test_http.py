@@ -26,6 +26,8 @@ from rainband.sources import IterableSpout, WebhookSpout
 from rainband.sources.webhook import server
 from rainband.testing import check_sink, check_source
 
+pytestmark = pytest.mark.usefixtures("small_ca_bundle")
+
 
 class Receiver:
     """A service that honours idempotency keys. It gives the `answers` first; None is to store rows, but hang up."""

@@ -11,6 +11,8 @@ from kit.mysql_mirror import check_mirror
 from kit.search import MockSearch
 from rainband import UsageError
 
+pytestmark = pytest.mark.usefixtures("small_ca_bundle")
+
 
 @pytest.fixture(scope="module")
 def server():

@@ -14,6 +14,8 @@ from rainband.connections import search
 from rainband.sinks import SearchSink
 from rainband.sources import IterableSpout
 
+pytestmark = pytest.mark.usefixtures("small_ca_bundle")
+
 
 @pytest.fixture(scope="module")
 def server():
