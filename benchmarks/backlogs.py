@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from benchmarks.harness import READY_S, Cluster
+from benchmarks.harness import READY_S, Cluster, count_checkpoints
 from benchmarks.peers.processes import cpu_seconds
 from rainband import Topology
 from rainband.client.client import Running
-from rainband.records.statistics import Statistics
 
 # Sinks write, and state is saved, once per checkpoint. A shorter run leaves out much of that cost.
 CHECKPOINTS_MIN = 5
@@ -21,10 +20,6 @@ class Cost:
 
     cpu_s: float
     checkpoints: int | None = None
-
-
-def count_checkpoints(statistics: Statistics) -> int:
-    return statistics.checkpoints.completed if statistics.checkpoints else 0
 
 
 def measure_backlog(running: Running) -> Cost:

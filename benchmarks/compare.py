@@ -9,6 +9,7 @@ from contextlib import ExitStack
 from functools import partial
 from statistics import median
 
+from benchmarks.backlogs import CHECKPOINTS_MIN
 from benchmarks.catalogue import measure
 from benchmarks.peers import bytewax_peer, floor, storm
 from benchmarks.peers.rows import row
@@ -40,8 +41,9 @@ def compare(rounds: int, acking: bool = True, only: str = "", seconds: float | N
             topology = stack.enter_context(starting)
             topology.suspend()
             topologies.append(topology)
-            ours = partial(measure, bench, workers=workers, acking=acking, warm_up_s=WARM_UP_S)
-            engines[f"rainband_{workers}"] = ours
+            engines[f"rainband_{workers}"] = partial(
+                measure, bench, workers=workers, acking=acking, warm_up_s=WARM_UP_S, checkpoints_min=CHECKPOINTS_MIN
+            )
             engines[f"storm_{workers}"] = partial(measure_storm, topology, bench, workers)
         if not acking:
             engines["bytewax"] = partial(bytewax_peer.run, bench, count="batch")

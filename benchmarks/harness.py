@@ -37,12 +37,16 @@ Counts = Mapping[str, int]
 
 @dataclass(frozen=True, slots=True)
 class Wish:
-    """What a benchmark is asked for: how many workers, with acks or without, how long."""
+    """What a benchmark is asked for: how many workers, with acks or without, how long.
+
+    The window of a stateful topology stays open until it has covered `checkpoints_min` checkpoints.
+    """
 
     workers: int = 1
     acking: bool = True
     seconds: float = 10.0
     warm_up_s: float = 3.0
+    checkpoints_min: int = 0
 
     @property
     def config(self) -> dict[str, object]:
@@ -72,6 +76,7 @@ class Window:
     rss_mb: float
     latency_ms: dict[str, float] | None = None
     counters: Counts = field(default_factory=dict)
+    checkpoints: int = 0
 
     @property
     def cores(self) -> float:
@@ -161,10 +166,12 @@ class Cluster:
         topology = load_topology(TOPOLOGIES / file, function, [str(directory), *arguments])
         bolts = [name for name, component in topology.plan.components.items() if component.kind == "bolt"]
         has_trees = wish.acking and not topology.plan.has_state
+        checkpoints_min = wish.checkpoints_min if topology.plan.has_state else 0
 
         def is_complete(window: Window) -> bool:
             has_acks = not has_trees or (window.acked > 0 and window.latency_ms is not None)
-            return has_acks and all(map(window.executed.get, bolts)) and is_enough(window)
+            has_checkpoints = window.checkpoints >= checkpoints_min
+            return has_acks and has_checkpoints and all(map(window.executed.get, bolts)) and is_enough(window)
 
         with self.running(topology, wish.config | dict(config or {})) as running:
             with feed or contextlib.nullcontext():
@@ -175,6 +182,8 @@ class Cluster:
         wait_until(lambda: not any(Path(f"/proc/{pid}").exists() for pid in pids), DRAIN_S, "the workers did not end")
         if last.errors or last.restarts:
             raise WrongCount(f"{last.errors} errors in components, {last.restarts} restarts of workers")
+        if window.checkpoints < checkpoints_min:
+            raise WrongCount(f"only {window.checkpoints} of {checkpoints_min} checkpoints in {window.seconds:.0f} s")
         return Outcome(window, last, read_totals(directory))
 
 
@@ -230,9 +239,14 @@ def measure(
             rss_mb=max(peak_rss_mb(pid) for pid in pids),
             latency_ms=percentiles({at: count - latency.get(at, 0) for at, count in after.items()}),
             counters={name: value - first.counters.get(name, 0) for name, value in last.counters.items()},
+            checkpoints=count_checkpoints(last) - count_checkpoints(first),
         )
         if is_enough(window) or elapsed > seconds + LONGER_S:
             return window
+
+
+def count_checkpoints(statistics: Statistics) -> int:
+    return statistics.checkpoints.completed if statistics.checkpoints else 0
 
 
 def spouts(statistics: Statistics) -> set[str]:

@@ -13,6 +13,7 @@ from random import Random
 from statistics import median
 
 from benchmarks import bare_workers
+from benchmarks.backlogs import CHECKPOINTS_MIN
 from benchmarks.harness import TOPOLOGIES, Cluster, Wish, fresh_beats
 from benchmarks.peers.corpus import cache_dir, lines_file
 from benchmarks.results import Result
@@ -74,7 +75,7 @@ def write_orders() -> Path:
 
 def run_on_cluster(job: Callable[[Cluster, Wish], Result], workers: int) -> Figures:
     with Cluster(slots=workers) as cluster:
-        result = job(cluster, Wish(workers, True, SECONDS, WARM_UP_S))
+        result = job(cluster, Wish(workers, True, SECONDS, WARM_UP_S, checkpoints_min=CHECKPOINTS_MIN))
     return {"per_s": result["tuples_per_s"], "cpu_us": result["cpu_s_per_million"]}
 
 

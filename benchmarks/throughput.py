@@ -176,6 +176,7 @@ def row(
         lost=lost,
         duplicated=duplicated,
         seconds=round(window.seconds, 2),
+        checkpoints=window.checkpoints,
         cores_used=round(window.cores, 2),
         cores_used_by_others=round(window.others_cpu_s / window.seconds, 2),
         cores_by_worker=[round(cpu / window.seconds, 2) for cpu in window.cpu_by_worker.values()],

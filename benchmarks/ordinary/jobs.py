@@ -19,12 +19,15 @@ import pydantic
 START = datetime(2026, 3, 1, tzinfo=UTC)
 KEYS, VALUES, ROWS_PER_S = 10, 997, 100  # the last in event time
 WARM_UP_S = 0.5
+HOLD_FILE = "hold"
+HOLD_POLL_S = 0.05
 
 
 class Meter:
     """Writes the CPU time and the rows of this process to a file, for the given seconds after a warm-up.
 
-    The warm-up begins after `first_row`, when each key has its state.
+    The warm-up begins after `first_row`, when each key has its state. The meter then marks the start of the
+    measurement with a file, and does not end it while the folder has a HOLD_FILE.
     """
 
     def __init__(self, folder: str, seconds: float, first_row: int = 0) -> None:
@@ -36,7 +39,12 @@ class Meter:
     def note(self, rows: int) -> None:
         if rows < self.first_row or time.monotonic() < self.due:
             return
+        if not self.waits_s and (self.folder / HOLD_FILE).exists():
+            self.due = time.monotonic() + HOLD_POLL_S
+            return
         self.readings.append((time.process_time(), rows))
+        if len(self.readings) == 2:
+            (self.folder / f"{os.getpid()}.started").touch()
         if self.waits_s:
             self.due = time.monotonic() + self.waits_s.pop(0)
             return

@@ -15,9 +15,9 @@ from servers import free_port
 from servers.kafka import KafkaBroker
 
 from benchmarks.backlogs import CHECKPOINTS_MIN
-from benchmarks.harness import Cluster
+from benchmarks.harness import Cluster, count_checkpoints
 from benchmarks.kafka_job.measure import BYTEWAX, QUIX
-from benchmarks.ordinary.jobs import KEYS, MANY_KEYS, ROWS_PER_S, SHUFFLES, STATES, VALUES, user
+from benchmarks.ordinary.jobs import HOLD_FILE, KEYS, MANY_KEYS, ROWS_PER_S, SHUFFLES, STATES, VALUES, user
 from benchmarks.peers.processes import Group
 from benchmarks.peers.venvs import python_with
 from benchmarks.results import WrongCount
@@ -37,22 +37,33 @@ KAFKA_ROWS = 400_000
 TIMEOUT_S = 180
 
 
-def cost_of(job: str, folder: Path, is_running: Callable[[], bool] = lambda: True) -> float:
-    """Wait for the meter of each process. Raises WrongCount."""
+def wait_for_meters(job: str, folder: Path, pattern: str, is_running: Callable[[], bool] = lambda: True) -> list[Path]:
+    """Wait until the meter of each process has written a file that matches `pattern`. Raises WrongCount."""
     deadline = time.monotonic() + TIMEOUT_S
-    while len(files := list(folder.glob("*.json"))) < (2 if job in SHUFFLES else 1):
+    while len(files := list(folder.glob(pattern))) < (2 if job in SHUFFLES else 1):
         if time.monotonic() > deadline or not is_running():
             logs = "".join([log.read_text()[-2000:] for log in folder.glob("log")])
             raise WrongCount(f"{job} has stopped before it was measured. {logs}")
         time.sleep(0.05)
-    meters = [json.loads(file.read_text()) for file in files]
+    return files
+
+
+def cost_of(job: str, folder: Path, is_running: Callable[[], bool] = lambda: True) -> float:
+    meters = [json.loads(file.read_text()) for file in wait_for_meters(job, folder, "*.json", is_running)]
     return 1e6 * sum(meter["cpu_s"] for meter in meters) / sum(meter["rows"] for meter in meters)
 
 
 def on_rainband(job: str, folder: Path, cluster: Cluster) -> float:
     topology = load_topology(HERE / "on_rainband.py", "topology", [job, str(folder), str(SECONDS)])
+    # A checkpoint of large state can take over a second, so the duration alone does not guarantee enough of them.
+    (folder / HOLD_FILE).touch()
     running = cluster.client.submit(topology, name=folder.name)
     try:
+        wait_for_meters(job, folder, "*.started")
+        last_checkpoint = count_checkpoints(running.statistics()) + CHECKPOINTS_MIN
+        time.sleep(SECONDS)  # polling would take CPU time from the workers
+        running.wait_until(lambda statistics: count_checkpoints(statistics) >= last_checkpoint, TIMEOUT_S)
+        (folder / HOLD_FILE).unlink()
         cost = cost_of(job, folder)
         if errors := [error for error in running.errors() if error.count]:
             raise WrongCount(f"{job} has failed: {errors[0]}")
