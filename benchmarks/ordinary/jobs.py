@@ -26,8 +26,8 @@ HOLD_POLL_S = 0.05
 class Meter:
     """Writes the CPU time and the rows of this process to a file, for the given seconds after a warm-up.
 
-    The warm-up begins after `first_row`, when each key has its state. The meter then marks the start of the
-    measurement with a file, and does not end it while the folder has a HOLD_FILE.
+    The warm-up begins after `first_row`, when each key has its state. A `.started` file marks the start of the
+    measurement, which continues for as long as HOLD_FILE exists.
     """
 
     def __init__(self, folder: str, seconds: float, first_row: int = 0) -> None:

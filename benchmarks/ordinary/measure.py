@@ -60,9 +60,9 @@ def on_rainband(job: str, folder: Path, cluster: Cluster) -> float:
     running = cluster.client.submit(topology, name=folder.name)
     try:
         wait_for_meters(job, folder, "*.started")
-        last_checkpoint = count_checkpoints(running.statistics()) + CHECKPOINTS_MIN
+        checkpoints_needed = count_checkpoints(running.statistics()) + CHECKPOINTS_MIN
         time.sleep(SECONDS)  # polling would take CPU time from the workers
-        running.wait_until(lambda statistics: count_checkpoints(statistics) >= last_checkpoint, TIMEOUT_S)
+        running.wait_until(lambda statistics: count_checkpoints(statistics) >= checkpoints_needed, TIMEOUT_S)
         (folder / HOLD_FILE).unlink()
         cost = cost_of(job, folder)
         if errors := [error for error in running.errors() if error.count]:
