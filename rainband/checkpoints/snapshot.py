@@ -37,6 +37,7 @@ class Snapshot:
         self.changes: list[SavedRows] = []  # of parts that are neither tables nor complete in each file
         self.inputs: dict[int, list[Any]] = {}  # the tuples that were in flight, by receiving task
         self.input_count = 0
+        self.held_count = 0  # those of them that a ManualBolt holds
         self.on_saved: Callable[[int, list[Tuple], bool], None] | None = None  # see `RootReports.add_saved`
         self.positions: dict[int, bool] = {}  # see CheckpointPart.positions
         self.large_positions_s = 0.0  # the time that it took to save them
