@@ -38,6 +38,8 @@ class Client:
     Every method raises ClusterUnavailable if no Nimbus responds within `timeout_s` seconds, or if nothing is listening
     for 3 s, and NotAllowed if Nimbus uses different keys. If the leader stops during a submit, the submit waits longer
     for it to return or for a new leader.
+
+    A client may be created before a fork, as under `gunicorn --preload`. Each process opens its own connections.
     """
 
     def __init__(self, *seeds: str, keys: Keys | None = None, timeout_s: Seconds = TIMEOUT_S) -> None:

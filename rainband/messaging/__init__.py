@@ -9,6 +9,8 @@ The layers, each of which uses only those above it:
     links     all links of a worker, and the process behind each address; pure
     keys      CURVE keys, which decide who may connect
     sockets   creates all ZeroMQ sockets
+    resolver  looks up host names in the background
+    outgoing  one socket for each peer, which follows the peer's name
     network   sends frames over ZeroMQ or in memory
     rpc       typed requests to Nimbus and their answers
 

@@ -12,7 +12,7 @@ import zmq
 
 from rainband.errors import NotAllowed
 from rainband.messaging.keys import Keys
-from rainband.messaging.sockets import Context, endpoint, make_socket, poll_ms, split_address
+from rainband.messaging.sockets import Context, endpoint, make_socket, poll_ms
 
 LOOK_S = 0.5
 GREETING = b"\xff" + bytes(8) + b"\x7f\x03"  # signature and major version of ZMTP 3. The other side answers with more
@@ -20,11 +20,13 @@ MECHANISM = slice(12, 32)
 FAILED = zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL | zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL | zmq.EVENT_HANDSHAKE_FAILED_AUTH
 
 
-def key_problem(context: Context, address: str, keys: Keys | None) -> NotAllowed | None:
-    """The problem of `keys` for the Nimbus at `address`, or None if the keys are not the problem."""
+def key_problem(context: Context, address: str, target: tuple[str, int], keys: Keys | None) -> NotAllowed | None:
+    """The problem of `keys` for the Nimbus at `address`, or None if the keys are not the problem.
+
+    `target` is the IP address and port at which it listens.
+    """
     try:
-        with posix.create_connection(split_address(address), timeout=LOOK_S) as connection:
-            host, port = connection.getpeername()[:2]  # libzmq would try only one of a name's addresses
+        with posix.create_connection(target, timeout=LOOK_S) as connection:
             mechanism = read_mechanism(connection)
     except OSError:
         return None
@@ -34,7 +36,7 @@ def key_problem(context: Context, address: str, keys: Keys | None) -> NotAllowed
     if mechanism == "NULL" and keys is not None:
         fix = "Unset keys.dir here, or start Nimbus with it"
         return NotAllowed(f"the Nimbus at {address} does not use keys, but one is configured here", fix)
-    if mechanism == "CURVE" and keys is not None and handshake_fails(context, host, port, keys):
+    if mechanism == "CURVE" and keys is not None and handshake_fails(context, *target, keys):
         return NotAllowed(f"the Nimbus at {address} uses a different key", "Set keys.dir to the directory of its key")
     return None
 

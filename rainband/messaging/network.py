@@ -14,12 +14,11 @@ from typing import Any, Protocol
 
 import zmq
 
-from rainband.clock import SystemClock
 from rainband.errors import Refused, UsageError
 from rainband.messaging.authenticator import KeyAuthenticator
 from rainband.messaging.frames import FRAME_BYTES_MAX, Buffer
 from rainband.messaging.keys import Keys
-from rainband.messaging.outgoing import OutgoingSockets, has_host_name
+from rainband.messaging.outgoing import OutgoingSockets
 from rainband.messaging.sockets import (
     Socket,
     WakeUp,
@@ -85,10 +84,9 @@ class ZmqNetwork:
             self._end_context()
             raise
         self.address = f"{host}:{self.port}"
-        self._outgoing = OutgoingSockets(partial(self._make, zmq.PUSH, server=False))
+        self._outgoing = OutgoingSockets(partial(self._make, zmq.PUSH, server=False), RACE_AFTER_S)
         self._out = self._outgoing.sockets
-        self._race_at: dict[str, float] = {}  # when to try the other family, for each address that accepts no frames
-        self._clock = SystemClock()
+        self._blocked_since = self._outgoing.blocked_since
         self._was_large = False  # the last frame that arrived
         self._unwanted: dict[str, int] = {}
         self.watched_is_ready = True  # at the end of the last `wait`
@@ -137,29 +135,19 @@ class ZmqNetwork:
         try:
             socket.send(frame, zmq.NOBLOCK)
         except zmq.Again:
-            return has_host_name(address) and self._try_other_family(address) and self.send(address, frame)
-        if address in self._race_at:
-            del self._race_at[address]
-            self._outgoing.end_race(address)
+            return address in self._outgoing.named and self._outgoing.follow(address) and self.send(address, frame)
+        if address in self._blocked_since:
+            del self._blocked_since[address]
         return True
-
-    def _try_other_family(self, address: str) -> bool:
-        """Returns whether `address` has just been reached."""
-        now = self._clock.now()
-        if now >= self._race_at.setdefault(address, now + RACE_AFTER_S):
-            self._outgoing.start_race(address)
-        return self._outgoing.settle_race(address)
 
     def _connect(self, address: str) -> Socket | None:
         """A new socket to `address`. Returns None if the address is invalid, because peers choose their own address and
         must not be able to stop this process. Also returns None if no file descriptor is free.
         """
         try:
-            socket = self._outgoing.connect(address)
+            return self._outgoing.connect(address)
         except (zmq.ZMQError, UsageError):
             return None
-        self._race_at[address] = self._clock.now()
-        return socket
 
     def receive(self, limit: int = RECEIVE_LIMIT) -> list[Buffer]:
         found: list[Buffer] = []
@@ -201,9 +189,8 @@ class ZmqNetwork:
         for address, looks in self._unwanted.items():
             if looks >= UNWANTED_LOOKS:
                 self._outgoing.disconnect(address)
-                self._race_at.pop(address, None)
-        for address in list(self._outgoing.rivals):
-            self._outgoing.settle_race(address)
+        for address in self._outgoing.named:
+            self._outgoing.follow(address)
         for socket in self._out.values():
             socket.getsockopt(zmq.EVENTS)
 

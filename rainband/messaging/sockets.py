@@ -74,6 +74,11 @@ def endpoint(host: str, port: int | str) -> str:
     return f"tcp://[{host}]:{port}" if ":" in host else f"tcp://{host}:{port}"
 
 
+def split_endpoint(target: str) -> tuple[str, int]:
+    """The host and port of a TCP endpoint."""
+    return split_address(target.removeprefix("tcp://"))
+
+
 def make_socket(
     context: Context, kind: int, keys: Keys | None, *, server: bool, high_water: int, bytes_max: int
 ) -> Socket:

@@ -1,102 +1,150 @@
-"""A name is reached by whichever family connects. Here a stand-in resolves it, as libzmq would."""
+"""Sockets follow host names. These tests use fake sockets, and set the answers of the resolver."""
 
-from contextlib import closing
 from types import SimpleNamespace
 
 import pytest
 import zmq
 
-from rainband.messaging.network import RACE_AFTER_S, ZmqNetwork
-from rainband.messaging.outgoing import OutgoingSockets
-from rainband.messaging.rpc import RpcClient, RpcServer
+from rainband.clock import VirtualClock
+from rainband.messaging.outgoing import REFRESH_S, RETRY_S, OutgoingSockets
+from rainband.messaging.resolver import HostName
 
-NOBODY = "127.0.0.1:9"
-NAME = "both:9"
-
-
-@pytest.fixture
-def resolved(monkeypatch):
-    """The address of NAME, by whether a socket has the option IPV6."""
-    addresses = {True: NOBODY, False: NOBODY}
-    connect = zmq.Socket.connect
-    monkeypatch.setattr(zmq.Socket, "connect", lambda self, url: connect(self, url.replace(NAME, addresses[self.ipv6])))
-    return addresses
-
-
-@pytest.mark.parametrize("ipv6", [True, False])
-def test_a_client_keeps_the_family_that_reaches_nimbus(resolved, ipv6):
-    with closing(RpcServer("127.0.0.1", 0)) as server:
-        resolved[ipv6] = server.address
-        with closing(RpcClient(NAME)) as client:
-            assert client._poll([NAME], 30) == [NAME]
-            assert (client.sockets[0].ipv6, client._outgoing.rivals) == (ipv6, {})
-
-
-def test_a_worker_tries_both_families_at_first_but_not_as_soon_as_it_is_blocked(resolved):
-    with closing(ZmqNetwork("127.0.0.1", 0)) as sender, closing(ZmqNetwork("127.0.0.1", 0)) as receiver:
-        resolved[False] = receiver.address
-        rivals = sender._outgoing.rivals
-        sender._clock = SimpleNamespace(now=lambda: 0.0)
-        assert sender.send(NAME, b"frame") or rivals[NAME].poll(30_000, zmq.POLLOUT)
-        assert sender.send(NAME, b"frame")
-        receiver.wait(30)
-        assert receiver.receive(1) == [b"frame"]
-        receiver.close()
-        while sender._out[NAME].poll(0, zmq.POLLOUT):  # until libzmq has noticed
-            pass
-        assert not sender.send(NAME, b"frame")
-        assert not rivals
-        sender._clock.now = lambda: RACE_AFTER_S
-        assert not sender.send(NAME, b"frame")
-        assert rivals[NAME].ipv6
-
-
-def test_a_numeric_address_gets_one_socket():
-    with closing(RpcClient(NOBODY)) as client:
-        assert (client._poll([NOBODY], 0), client._outgoing.rivals) == ([], {})
+NAME = "peer:9"
+PATIENCE_S = 5.0
 
 
 class FakeSocket:
-    is_broken = False
-    is_connected = False
-    closed = False
-
-    def setsockopt(self, option, value):
-        self.ipv6 = value
-
-    def getsockopt(self, option):
-        return self.ipv6
+    def __init__(self, world):
+        self.world = world
+        self.target = ""
+        self.closed = False
 
     def connect(self, target):
-        if self.is_broken:
+        if target in self.world.broken:
             raise zmq.ZMQError
+        self.target = target
 
     def poll(self, timeout, event):
-        return self.is_connected
+        assert not self.closed
+        return self.target in self.world.ready
 
     def close(self):
         self.closed = True
 
 
-@pytest.mark.parametrize(("connected", "winner"), [([0], 0), ([1], 1), ([0, 1], 0)])
-def test_a_race_lasts_until_a_socket_connects_and_the_first_wins_a_tie(connected, winner):
-    sockets = [FakeSocket(), FakeSocket()]
-    outgoing = OutgoingSockets(iter(sockets).__next__)
-    outgoing.connect(NAME)
+class World:
+    """Outgoing sockets with one named peer."""
+
+    def __init__(self):
+        self.ready = set()
+        self.broken = set()
+        self.made = []
+        self.ages = []
+        self.host = HostName("peer")
+        self.clock = VirtualClock()
+        self.outgoing = OutgoingSockets(self.make_socket, PATIENCE_S)
+        self.outgoing._clock = self.clock
+        self.outgoing._resolver = SimpleNamespace(
+            find=lambda name: self.host, refresh=lambda host, age_s: self.ages.append(age_s)
+        )
+        self.outgoing.connect(NAME)
+
+    def make_socket(self):
+        self.made.append(FakeSocket(self))
+        return self.made[-1]
+
+    def follow(self, ips, ready=()):
+        """Returns whether the peer is reached, and the IP addresses that are tried, starting with that in use."""
+        self.host.addresses = tuple(ips)
+        self.ready = {f"tcp://{ip}:9" for ip in ready}
+        is_reached = self.outgoing.follow(NAME)
+        sockets = self.outgoing.list_sockets(NAME)
+        assert set(sockets) == {socket for socket in self.made if not socket.closed}
+        return is_reached, "".join(socket.target[len("tcp://") : -len(":9")] for socket in sockets)
+
+
+@pytest.fixture
+def world():
+    world = World()
+    yield world
+    world.outgoing.close()
+    assert all(socket.closed for socket in world.made)
+
+
+@pytest.mark.parametrize(("ready", "winner"), [("a", "a"), ("c", "c"), ("abc", "a")])
+def test_all_addresses_race_and_the_first_wins_a_tie(world, ready, winner):
+    assert world.follow("") == (False, "")
+    assert world.follow("abc") == (False, "abc")
+    assert world.follow("abc", ready) == (True, winner)
+
+
+def test_a_full_socket_keeps_its_queue_for_a_while(world):
+    world.follow("ab")
+    assert world.follow("ab", ready="a") == (True, "a")
+    assert world.follow("ab", ready="b") == (False, "a")
+    world.clock.advance(PATIENCE_S)
+    assert world.follow("ab", ready="b") == (True, "b")
+
+
+def test_a_full_socket_with_the_only_address_is_kept(world):
+    world.follow("a", ready="a")
+    socket = world.outgoing.sockets[NAME]
     for _ in range(2):
-        outgoing.start_race(NAME)
-        assert not outgoing.settle_race(NAME)
-    for index in connected:
-        sockets[index].is_connected = True
-    assert [outgoing.settle_race(NAME), outgoing.settle_race(NAME)] == [True, False]
-    assert [socket for socket in sockets if not socket.closed] == [outgoing.sockets[NAME]] == [sockets[winner]]
+        assert world.follow("a") == (False, "a")
+        world.clock.advance(PATIENCE_S)
+    assert world.outgoing.sockets[NAME] is socket
 
 
-def test_a_rival_that_cannot_be_opened_is_tried_again_and_no_socket_leaks():
-    sockets = [FakeSocket() for _ in range(3)]
-    sockets[1].is_broken = True
-    with closing(OutgoingSockets(iter(sockets).__next__)) as outgoing:
-        outgoing.connect(NAME)
-        for _ in range(2):
-            outgoing.start_race(NAME)
-    assert all(socket.closed for socket in sockets)
+def test_a_lost_peer_is_sought_at_its_new_address_at_once(world):
+    world.follow("a", ready="a")
+    assert world.follow("b") == (False, "b")
+
+
+def test_an_open_connection_is_given_up_only_for_another(world):
+    world.follow("a", ready="a")
+    assert world.follow("", ready="a") == (True, "a")
+    assert world.follow("ba", ready="ab") == (True, "a")
+    assert world.follow("b", ready="a") == (True, "ab")
+    assert world.follow("b", ready="ab") == (True, "b")
+
+
+def test_the_address_of_a_name_that_is_gone_is_not_tried_for_ever(world):
+    world.follow("a", ready="a")
+    world.follow("a", ready="a")
+    assert world.follow("") == (False, "a")
+    world.clock.advance(PATIENCE_S)
+    assert world.follow("") == (False, "")
+
+
+def test_a_name_is_looked_up_less_often_while_it_is_reached(world):
+    world.follow("a")
+    world.follow("a", ready="a")
+    assert world.ages == [RETRY_S, REFRESH_S]
+
+
+def test_a_socket_that_cannot_be_opened_is_tried_again(world):
+    world.broken = {"tcp://b:9"}
+    assert world.follow("ab", ready="b") == (False, "a")
+    world.broken = set()
+    assert world.follow("ab", ready="b") == (True, "b")
+
+
+def test_a_reconnect_needs_no_lookup(world):
+    world.follow("a", ready="a")
+    socket = world.outgoing.sockets[NAME]
+    world.outgoing.reconnect(NAME)
+    assert socket.closed
+    assert world.outgoing.follow(NAME)
+
+
+@pytest.mark.parametrize(("address", "target"), [("10.0.0.1:9", "tcp://10.0.0.1:9"), ("[::1]:9", "tcp://[::1]:9")])
+def test_an_ip_address_is_not_looked_up(world, address, target):
+    assert world.outgoing.connect(address).target == target
+    assert not world.outgoing.follow(address)
+    assert world.ages == []
+
+
+@pytest.mark.parametrize("address", ["two words:9", "tcp://peer:9", "-x:9", "a\0b:9"])
+def test_an_invalid_name_is_refused(world, address):
+    with pytest.raises(zmq.ZMQError, match="Invalid argument"):
+        world.outgoing.connect(address)
