@@ -13,7 +13,7 @@ from rainband.client.blobs import expect
 from rainband.client.review import Review
 from rainband.client.running import Running
 from rainband.client.savepoints import Adjustments
-from rainband.client.submission import dry_run, log_upload_warnings, submit
+from rainband.client.submission import dry_run, log_other_libraries, log_upload_warnings, submit
 from rainband.clock import SystemClock
 from rainband.durations import Seconds, in_seconds
 from rainband.errors import TopologyUnreadable
@@ -115,6 +115,7 @@ class Client:
         )  # fmt: skip
         if replace:
             running.wait_replaced(done.topology_id)
+        log_other_libraries(self._rpc, running.name)
         return running
 
     def dry_run(

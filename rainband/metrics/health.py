@@ -59,10 +59,12 @@ def with_health(
     write_error: str = "",
     terms: Terms = USUAL_TERMS,
     unsaved: Sequence[Finding] = (),
+    notes: Sequence[Finding] = (),
 ) -> Statistics:
     """Add the verdict. `overdue_s` is the age of the last checkpoint, if the next should long have come.
 
     `write_error` says who fails to store checkpoints, and why. `unsaved` are the findings on scheduled savepoints.
+    `notes` are findings that change no verdict.
     """
     findings = [*of_failure(now), *proofs.of_reports(now), *of_workers(now, lately, has_state)]
     for name, component in now.components.items():
@@ -94,7 +96,7 @@ def with_health(
             findings.append(found)
     findings = findings or ([] if now.drained else list(proofs.of_backlog(now, lately)))
     findings += unsaved
-    notes = find_mixed_releases(now)
+    notes = [*find_mixed_releases(now), *notes]
     if not findings:
         return msgspec.structs.replace(now, health=Health(findings=tuple(notes))) if notes else now
     findings = list(explain_errors(sorted(findings, key=rank), now, lately, terms))

@@ -6,6 +6,8 @@ from enum import StrEnum
 
 from rainband.records.record import Record
 
+OTHER_LIBRARIES = "other_libraries"  # the kind of finding that a submit also logs
+
 
 class Verdict(StrEnum):
     """The overall health of a topology.
@@ -44,7 +46,7 @@ class Finding(Record, frozen=True):
     """One reason why a topology is not healthy."""
 
     verdict: Verdict
-    """How severe it is. It is HEALTHY for "mixed_releases", which is only a warning."""
+    """How severe it is. It is HEALTHY for "mixed_releases" and "other_libraries", which are only warnings."""
     kind: str
     """The kind of problem, for programs, such as "growing_lag"."""
     text: str

@@ -12,6 +12,7 @@ from rainband.nimbus.deploys.lifecycle import Phase
 from rainband.nimbus.entries import TopologyEntry
 from rainband.nimbus.hosts.registry import SupervisorRegistry
 from rainband.nimbus.placement import assignments, packing
+from rainband.nimbus.placement.libraries import select_preferred_slots
 from rainband.nimbus.placement.scheduler import Schedule
 from rainband.nimbus.reporting.event_log import count_of
 from rainband.records.placement import Executor, Slot
@@ -127,8 +128,18 @@ class Capacity:
     def place(
         self, entry: TopologyEntry, usable: Set[Slot], *, rebalance: bool, where: Mapping[Executor, Slot] = {}
     ) -> Schedule:
-        """Place it on the `usable` slots, within the resources of their hosts."""
+        """Place it on the `usable` slots, if possible on those whose hosts have its own libraries."""
         where = where or entry.where
+        preferred = select_preferred_slots(entry, usable, self.registry, where, rebalance=rebalance)
+        if len(preferred) < len(usable):
+            schedule = self._place_within_resources(entry, preferred, where, rebalance)
+            if schedule.slots and not schedule.missing:
+                return schedule
+        return self._place_within_resources(entry, usable, where, rebalance)
+
+    def _place_within_resources(
+        self, entry: TopologyEntry, usable: Set[Slot], where: Mapping[Executor, Slot], rebalance: bool
+    ) -> Schedule:
         even = assignments.place_executors(entry, where, usable, rebalance=rebalance)
         if not entry.plan.resources or not even.slots:
             return even

@@ -20,6 +20,7 @@ from rainband.nimbus.deploys.commands import find_refusal
 from rainband.nimbus.deploys.lifecycle import Phase
 from rainband.nimbus.hosts.bad_hosts import avoided_hosts
 from rainband.nimbus.hosts.broken_links import broken_links, shared_addresses
+from rainband.nimbus.placement.libraries import find_other_libraries
 from rainband.nimbus.reporting import views
 from rainband.nimbus.reporting.plan_traits import terms_of
 from rainband.nimbus.topologies import KnownTopologies, KnownTopology
@@ -152,7 +153,8 @@ class Queries:
         unsaved += shared_addresses(known, self._registry)
         unsaved += [*broken_links(known, now), *avoided_hosts(self._registry, entry.name, now)]
         lately = known.statistics.lately(now, wall, entry)
-        return with_health(statistics, lately, entry.plan.has_state, overdue_s, error, terms, unsaved)
+        notes = list(find_other_libraries(entry, self._registry))
+        return with_health(statistics, lately, entry.plan.has_state, overdue_s, error, terms, unsaved, notes)
 
     def _write_error(self, known: KnownTopology) -> str:
         """Who keeps failing to store its checkpoints and why, or ''."""
