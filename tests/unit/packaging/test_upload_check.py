@@ -25,7 +25,22 @@ def topology():
     builder.set_bolt("use", Use()).shuffle_grouping("rows")
     return builder.create_topology()
 """
+FEE = "def fee(): return os.getenv('TILL_FEE')"
+SETTINGS = "class BaseSettings: pass\nclass Settings(BaseSettings):\n    env_prefix = 'till_'\n    fee: int"
+CONFIG = f"""import os
+from rainband import Bolt
+{FEE}
+class Fees:
+    @classmethod
+    def from_env(cls): return cls.read()
+    @classmethod
+    def read(cls): return os.environ['TILL_FEE']
+class Charge(Bolt):
+    def __init__(self): self.fee = self.read_fee()
+    def read_fee(self): return fee()
+"""
 FILES = {
+    "src/till_config.py": CONFIG,
     ".git/HEAD": "",
     ".gitignore": "*.key",
     ".env": 'export TILL_URL = db\n# TILL_OLD=1\nTILL_KEY="first\nsecret=line"\nc2VjcmV0==\n',
@@ -111,7 +126,20 @@ def test_imports_that_workers_do_not_need_cause_no_warning(load):
     [
         ({"body": "FEE = os.getenv('TILL_FEE'), os.getenv('TILL_UNSET')"}, {"TILL_FEE"}),
         ({"execute": "os.environ['TILL_FEE']"}, {"TILL_FEE"}),
-        ({"build": "lambda: os.environ.get('TILL_FEE')"}, {"TILL_FEE"}),
+        ({"build": "lambda rows: rows.map(lambda n: os.environ.get('TILL_FEE'))"}, {"TILL_FEE"}),
+        ({"body": FEE, "build": "lambda rows: rows.map(partial(fee, 1))"}, {"TILL_FEE"}),
+        ({"build": "lambda rows: rows.map(partial(max, os.getenv('TILL_FEE')))"}, set()),
+        ({"build": "(lambda: os.environ.get('TILL_FEE'))()"}, set()),
+        ({"body": FEE + "\ndef load(): fee()", "build": "load()"}, set()),
+        ({"body": FEE + "\nFEE = fee()"}, {"TILL_FEE"}),
+        ({"body": "import till_config", "build": "till_config.fee(); till_config.Fees.from_env()"}, set()),
+        ({"body": "import till_config", "execute": "till_config.fee()"}, {"TILL_FEE"}),
+        ({"body": "from till_config import Fees", "execute": "Fees.from_env()"}, {"TILL_FEE"}),
+        ({"body": "from till_config import Charge", "build": "Charge()"}, set()),
+        ({"body": SETTINGS, "build": "Settings()"}, set()),
+        ({"body": SETTINGS + "\nSETTINGS = Settings()"}, {"TILL_FEE"}),
+        ({"build": "lambda: dotenv.load_dotenv()"}, set()),
+        ({"body": "def load_dotenv(): pass\nload_dotenv()", "build": "os.getenv('TILL_KEY')"}, {"TILL_URL"}),
         ({"build": "os.environ.get('TILL_FEE')"}, set()),
         ({"body": "def fee(): os.getenv('TILL_FEE')", "build": "fee()"}, set()),
         ({"body": "def fee(): os.getenv('TILL_FEE')", "build": "fee()", "execute": "fee()"}, {"TILL_FEE"}),

@@ -1,0 +1,162 @@
+"""Reads from the user's source which environment variables workers will read. This serves only warnings.
+
+Code belongs to a *scope*: a module's body, a function, or a method. Workers run the bodies of the modules that they
+import, the callbacks of components, the functions of stream steps, and whatever those call by name. Any other code may
+run only while the topology is built, so it does not count: a missed warning is better than a false one.
+"""
+
+from __future__ import annotations
+
+import ast
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+
+from rainband.packaging.left_behind import NEVER_TRUE
+
+BODY, WORKERS, UNKNOWN = "<body>", "<workers>", "<unknown>"
+LOADING_DOTENV = ("load_dotenv", "dotenv_values", "read_env")
+COMPONENT = re.compile(r"(Bolt|Spout|Sink|DoFn|\bSource|\bReader)\b")
+CALLBACK = re.compile(r"(execute|process)\w*|prepare|open|start|setup|initialize|next_tuple|read|write|tick|on_\w+")
+STEPS = frozenset({"map", "flat_map", "map_batches", "map_with_state", "filter", "branch", "key_by", "aggregate"})
+Function = ast.FunctionDef | ast.AsyncFunctionDef
+
+
+@dataclass
+class Scope:
+    """What one piece of code does."""
+
+    reads: set[str] = field(default_factory=set)
+    calls: set[str] = field(default_factory=set)  # as they are written, such as "config.read_fee"
+    settings: set[str] = field(default_factory=set)  # the variables of `BaseSettings` fields, in any case
+    loads_dotenv: bool = False
+
+
+class VariableScan:
+    """The scopes of one module, by name: BODY, WORKERS, "function", "Class.method", or "Class" for its constructor."""
+
+    def __init__(self, tree: ast.AST) -> None:
+        self.scopes: defaultdict[str, Scope] = defaultdict(Scope)
+        self.assigned: set[str] = set()  # the variables that its body sets
+        nodes = [(tree, BODY)]
+        for node, scope in nodes:  # which grows
+            self._note(node, scope)
+            nodes += self._place_children(node, scope)
+
+    def _place_children(self, node: ast.AST, scope: str) -> list[tuple[ast.AST, str]]:
+        match node:
+            case ast.If() if ast.unparse(node.test) in NEVER_TRUE:
+                return [*[(line, UNKNOWN) for line in node.body], *[(line, scope) for line in node.orelse]]
+            case ast.FunctionDef() | ast.AsyncFunctionDef():
+                return _place_function(node, scope, node.name)
+            case ast.Lambda() if scope != WORKERS:
+                return [(node.body, UNKNOWN)]
+            case ast.ClassDef():
+                return [pair for line in node.body for pair in _place_member(line, scope, node)]
+            case ast.Call(func=ast.Attribute(attr=method)) if method in STEPS:
+                return [(node.func, scope), *[self._place_argument(each, scope) for each in node.args + node.keywords]]
+        return [(child, scope) for child in ast.iter_child_nodes(node)]
+
+    def _place_argument(self, argument: ast.AST, scope: str) -> tuple[ast.AST, str]:
+        """Workers call the function of a stream step."""
+        if isinstance(argument, ast.Lambda):
+            return argument.body, WORKERS
+        function = argument
+        if isinstance(argument, ast.Call) and name_of(argument.func) == "partial" and argument.args:
+            function = argument.args[0]
+        self.scopes[WORKERS].calls.add(_write_name(function))
+        return argument, scope
+
+    def _note(self, node: ast.AST, scope: str) -> None:
+        match node:
+            case ast.ImportFrom(module="decouple"):
+                self.scopes[scope].loads_dotenv = True
+            case ast.Call():
+                self._note_call(node, scope)
+            case ast.Subscript(slice=ast.Constant(value=str(name))) if name_of(node.value) == "environ":
+                if not isinstance(node.ctx, ast.Store):
+                    self.scopes[scope].reads.add(name)
+                elif scope == BODY:
+                    self.assigned.add(name)
+            case ast.Compare(left=ast.Constant(value=str(name))) if name_of(node.comparators[0]) == "environ":
+                self.scopes[scope].reads.add(name)
+            case ast.FunctionDef() | ast.AsyncFunctionDef():
+                self.scopes.setdefault(node.name, Scope())
+            case ast.ClassDef():
+                constructor = self.scopes[scope if scope == WORKERS else node.name]
+                if "BaseSettings" in map(name_of, node.bases):
+                    self._note_settings(node, constructor)
+
+    def _note_settings(self, model: ast.ClassDef, constructor: Scope) -> None:
+        source = ast.unparse(model)
+        prefix = "".join(re.findall(r"env_prefix\W+(\w*)'", source))
+        constructor.settings |= {prefix + name_of(line.target) for line in model.body if type(line) is ast.AnnAssign}
+        constructor.loads_dotenv |= "env_file" in source
+
+    def _note_call(self, call: ast.Call, scope_name: str) -> None:
+        scope = self.scopes[scope_name]
+        called = name_of(call.func)
+        scope.calls.add(_write_name(call.func))
+        scope.loads_dotenv |= called in LOADING_DOTENV or any(word.arg == "_env_file" for word in call.keywords)
+        if not (call.args and isinstance(name := getattr(call.args[0], "value", None), str)):
+            return
+        is_of_environ = name_of(getattr(call.func, "value", None)) == "environ"
+        if is_of_environ and called == "setdefault" and scope_name == BODY:
+            self.assigned.add(name)
+        elif called == "getenv" or (is_of_environ and called == "get"):
+            scope.reads.add(name)
+
+
+def find_worker_scopes(scans: Mapping[str, VariableScan], imported: Iterable[str]) -> set[tuple[str, str]]:
+    """Return the module and the name of each scope that workers run, if they have `imported` these modules."""
+    pending = [(module, WORKERS) for module in scans] + [(module, BODY) for module in imported]
+    reached = set()
+    while pending:
+        module, name = place = pending.pop()
+        if place not in reached:
+            reached.add(place)
+            for call in scans[module].scopes.get(name, Scope()).calls:
+                pending += _resolve(call, module, scans)
+    return reached
+
+
+def _resolve(call: str, module: str, scans: Mapping[str, VariableScan]) -> list[tuple[str, str]]:
+    """The scopes that a call in `module` may mean. A name that it does not define was imported from another."""
+    if call in scans[module].scopes:
+        return [(module, call)]
+    places = [(other, call.removeprefix(other.rpartition(".")[2] + ".")) for other in scans]
+    return [(other, name) for other, name in places if name in scans[other].scopes]
+
+
+def _place_function(function: Function, outer: str, inner: str) -> list[tuple[ast.AST, str]]:
+    """Its defaults and decorators belong to the `outer` scope."""
+    head: list[ast.AST] = [function.args, *function.decorator_list]
+    inner = WORKERS if outer == WORKERS else inner
+    return [*[(part, outer) for part in head], *[(line, inner) for line in function.body]]
+
+
+def _place_member(member: ast.AST, outer: str, owner: ast.ClassDef) -> list[tuple[ast.AST, str]]:
+    if not isinstance(member, Function):
+        return [(member, outer)]
+    for node in ast.walk(member):
+        if isinstance(node, ast.Name) and node.id in ("self", "cls"):
+            node.id = owner.name  # so that its calls name the scopes of this class
+    is_component = any(COMPONENT.search(ast.unparse(base)) for base in owner.bases)
+    if is_component and CALLBACK.fullmatch(member.name):
+        return _place_function(member, outer, WORKERS)
+    is_constructor = member.name in ("__init__", "__post_init__")
+    return _place_function(member, outer, owner.name if is_constructor else f"{owner.name}.{member.name}")
+
+
+def _write_name(node: ast.AST) -> str:
+    """The text of a dotted name, or "" for any other expression."""
+    if not isinstance(node, ast.Attribute):
+        return getattr(node, "id", "")
+    owner = _write_name(node.value)
+    return f"{owner}.{node.attr}" if owner else ""
+
+
+def name_of(node: ast.AST | None) -> str:
+    """The last part of a dotted name, or ""."""
+    return getattr(node, "id", "") or getattr(node, "attr", "")
