@@ -40,8 +40,8 @@ class StateOperator(Operator):
     def receive(self, tup: Tuple) -> None:
         bolt = self.bolt
         chain: Chain = bolt.chain
-        pair = next_state(self.function, self.start, bolt.state, chain.read(tup))
-        bolt.state = chain.detach_state(pair[0], pair[1])
+        pair = chain.detach(next_state(self.function, self.start, bolt.state, chain.read(tup)))
+        bolt.state = pair[0]
         chain.pass_on(pair[1])
 
 

@@ -56,8 +56,7 @@ class AsyncMapWithState(AsyncSteps, MapWithState, operator=AsyncByKeyOperator):
         except Exception as error:
             note_function(error, self.function, "map_with_state")
             raise
-        state, result = checked_pair(returned)
-        self.state = self.chain.detach_state(state, result)
+        self.state, result = self.chain.detach(checked_pair(returned))
         self.chain.pass_on(result)
 
 
