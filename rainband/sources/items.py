@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
 from functools import cache
 from typing import Any
 
@@ -12,6 +13,17 @@ from rainband.formats.items import ItemSplitter, Run, splitter_of
 from rainband.sources.contract import Block, SourceContext
 
 Decode = Callable[[list[Any], list[int]], list[Decoded]]  # gets records, and the index of each one's message
+
+
+@dataclass(kw_only=True)
+class ItemBlock(Block):
+    """A block of items, which knows the `runs` that the `splitter` has cut them from."""
+
+    splitter: ItemSplitter
+    runs: Sequence[Run]
+
+    def _check_envelope(self, context: SourceContext) -> None:
+        context._envelope_check.look_at(self.splitter, self.runs)
 
 
 def limit_messages(context: SourceContext, rows_max: int, messages: Iterable[bytes | None]) -> int:
@@ -53,7 +65,8 @@ def make_item_block(splitter: ItemSplitter, whole: Block, runs: list[Run], decod
         return whole.raw(run.message) if whole.raw else whole.records[run.message]
 
     times, state = whole.times, whole.state
-    block = Block(records, decode_items, origin, raw=raw, is_inconclusive=lambda index: records[index] is None)
+    block = ItemBlock(records, decode_items, origin, raw=raw, splitter=splitter, runs=runs)
+    block.is_inconclusive = lambda index: records[index] is None
     block.times = None if times is None else lambda: list(map(times().__getitem__, owners))
     block.state = None if state is None else lambda index: state(owners[index])
     block.layout = Json() if all(records) and not metadata else None

@@ -115,6 +115,40 @@ def test_paths_and_inferred_fields(file):
     assert read(spout) == ([(1, 7, str(path)), (None, 7, str(path))], [])
 
 
+def notices_of(cluster, spout, seconds=3):
+    running = cluster.submit(keeping(spout))
+    cluster.advance(seconds)
+    return [notice.error for notice in running.errors()]
+
+
+@pytest.mark.parametrize(
+    ("entry", "field"),
+    [("meta.at", "at"), ('$.meta."a.b"', "a.b"), ("flat.key", "flat.key"), ("tags[]", "tags[]"), ("$id", "$id")],
+)
+def test_a_listed_entry_is_a_path_or_else_one_key(file, cluster, entry, field):
+    path = file('{"meta": {"at": 7, "a.b": 7}, "flat.key": 7, "tags[]": 7, "$id": 7, "rows": [{}]}', "in.geojson")
+    spout = FileSpout(path, outputs=[field], format=Json(each="rows", envelope=[entry]))
+    assert read(spout) == ([(7,)], [])
+    assert notices_of(cluster, spout) == []
+
+
+@pytest.mark.parametrize(("count", "follow", "seconds"), [(1, False, 1), (50, True, 1), (1, True, 8)])
+def test_a_path_that_matches_nothing_gets_one_notice(file, cluster, count, follow, seconds):
+    format = Json(each="events", envelope=["text", "meta.at"])
+    (notice,) = notices_of(cluster, FileSpout(file(f"{A}\n" * count), of=Note, format=format, follow=follow), seconds)
+    assert "nothing matches 'meta.at' in the first messages" in notice
+    assert "['events', 'text']" in notice
+
+
+def test_a_path_that_only_some_messages_have_gets_no_notice(file, cluster):
+    path = file(f"{A}\n" * 10 + '{"events": [{"id": 3}], "text": "b", "at": null}\n' + f"{A}\n" * 30)
+    assert notices_of(cluster, FileSpout(path, of=Note, format=Json(each="events", envelope=["text", "at"]))) == []
+
+
+def test_geojson_is_json(file):
+    assert read(FileSpout(file('{"type": "Feature"}', "in.geojson"), outputs=["type"])) == ([("Feature",)], [])
+
+
 def test_inferring_fields_names_a_wrong_path(file):
     with pytest.raises(UsageError, match="objects at each='evnts'"):
         FileSpout(file(A), format=Json(each="evnts"))
@@ -267,6 +301,8 @@ def test_errors_recommend_each_only_where_it_works():
         lambda: Json(envelope=["text"]),
         lambda: Json(each="a", envelope="text"),
         lambda: Json(each="a.b", envelope=["a"]),
+        lambda: Json(each="a", envelope=["a.id"]),
+        lambda: Json(each="a", envelope=["from.id", "to.id"]),
         lambda: Json(each="a", registry="http://127.0.0.1"),
         lambda: PrintSink(format=EVENTS),
         lambda: IterableSpout([A], of=Note, format=EVENTS),

@@ -19,6 +19,15 @@ def test_columns_are_inferred_from_the_items(tmp_path):
     assert run(script(tmp_path, OPTIONS, columns="")).rows == [(1, "a"), (2, "a")]
 
 
+def test_a_misspelled_envelope_key_gets_a_notice(tmp_path):
+    (tmp_path / "in").write_text(message([1, 2]))
+    with cluster_to_kill_in() as cluster:
+        running = cluster.submit(topology_of(script(tmp_path, "each = 'events', envelope = ['txt']")))
+        cluster.advance(3)
+        (notice,) = running.errors()
+    assert "nothing matches 'txt'" in notice.error
+
+
 def test_a_replay_keeps_only_the_bad_item(tmp_path):
     (tmp_path / "in").write_text(message([1, "bad", 2]))
     with cluster_to_kill_in() as cluster:
