@@ -16,7 +16,7 @@ from uuid import UUID
 import attrs
 import msgspec
 import pytest
-from pydantic import BaseModel, field_validator, model_validator
+from pydantic import AliasPath, BaseModel, Field, field_validator, model_validator
 from sqlalchemy import create_engine, orm
 
 from rainband import Bolt, InvalidTopology, LocalCluster, Tuple, UnknownField, as_model, drive_topology
@@ -404,6 +404,72 @@ def test_a_hook_that_cannot_be_repeated_gives_one_notice(model, problem):
     assert SEEN[model] == [300, 300]
 
 
+CARD = "4111111111111234"
+BRANDS = {"4": "visa"}
+
+
+@dataclass
+class Payment:
+    card: str
+    tags: list[str]
+
+    def __post_init__(self):
+        RUNS["Payment"] += 1
+        self.extra = FLAGS["make"](self)
+        self.card = "****" + self.card[-4:]
+
+
+class PrivatePayment(BaseModel):
+    card: str
+    tags: list[str]
+    _extra: object = None
+
+    def model_post_init(self, context):
+        RUNS["Payment"] += 1
+        self._extra = FLAGS["make"](self)
+        self.card = "****" + self.card[-4:]
+
+    @property
+    def extra(self):
+        return self._extra
+
+
+def pay(model, make_attribute):
+    """Return a spout's rows, the instances that a step makes of them, and the spout's notices."""
+    FLAGS["make"] = make_attribute
+    records = [{"card": CARD, "tags": ["gift"]} for _ in range(ROWS)]
+    spout = IterableSpout(records, of=model)
+    notices = run(lambda _: spout, lambda stream, name: stream.map(lambda _: None), [model])
+    RUNS.clear()
+    rows = context_of(spout, spout.outputs).decoder.objects(records)
+    return rows, receive(model, spout.outputs, rows), notices
+
+
+@pytest.mark.parametrize("model", [Payment, PrivatePayment])
+def test_a_redacted_value_stays_in_the_spout(model):
+    rows, payments, notices = pay(model, lambda payment: {"brands": [BRANDS[payment.card[0]]]})
+    assert not any(CARD.encode() in row.remainder for row in rows)
+    assert [(payment.card, payment.extra) for payment in payments] == [("****1234", {"brands": ["visa"]})] * ROWS
+    assert payments[0].extra is not payments[1].extra
+    assert (RUNS["Payment"], list(notices)) == (ROWS, [])
+
+
+@pytest.mark.parametrize("model", [Payment, PrivatePayment])
+@pytest.mark.parametrize(
+    ("make_attribute", "is_right"),
+    [
+        (lambda payment: [payment.card[0]] * 1000, lambda payment: payment.extra == ["4"] * 1000),
+        (lambda payment: payment.card[:2].upper, lambda payment: payment.extra() == "41"),
+        (lambda payment: [BRANDS], lambda payment: payment.extra[0] is BRANDS),
+        (lambda payment: [payment.tags], lambda payment: payment.extra[0] is payment.tags),
+    ],
+)
+def test_a_notice_names_a_field_whose_original_value_is_carried(model, make_attribute, is_right):
+    _, payments, (notice,) = pay(model, make_attribute)
+    assert all(map(is_right, payments))
+    assert "original value of its field 'card'" in notice.error
+
+
 @dataclass
 class Doubled:
     count: int
@@ -423,6 +489,19 @@ def test_the_values_of_a_passed_instance_are_converted():
     assert read(Doubled, [Doubled("3", 2)], lambda row: [row.twice, repr(row.price)]) == [[6, "Decimal('2')"]]
     record = {"id": str(UUID(int=1)), "patch": {"id": "1"}}
     assert read(Referenced, [Referenced.model_construct(**record)], repr) == [repr(Referenced(**record))]
+
+
+class Event(BaseModel):
+    user: int = Field(validation_alias=AliasPath("actor", "id"))
+
+
+@pytest.mark.parametrize("of", [Event, None])
+def test_an_instance_with_an_alias_path_can_be_listed_or_sent(of):
+    event = Event(actor={"id": 7})
+    assert read(Event, IterableSpout([event, {"actor": {"id": 7}}] * ROWS, of=of), repr) == [repr(event)] * 2 * ROWS
+    with drive_topology(job(lambda _: KafkaSpout("in", servers="unused", of=of), models=[Event])) as driver:
+        driver.send("Event", event)
+    assert SEEN[Event] == [describe(event)]
 
 
 def test_an_extra_that_cannot_be_sent_is_left_out():
