@@ -96,6 +96,15 @@ def check_disk(config: Config) -> Iterator[Finding]:
         os.fsync(file.fileno())
 
 
+def check_hosts(config: Config) -> Iterator[Finding]:
+    """Check that the names on which the daemons listen do not resolve to loopback."""
+    from rainband.messaging.sockets import find_loopback_problem
+
+    for setting in ("nimbus.host", "supervisor.host"):
+        if problem := find_loopback_problem(setting, config[setting]):
+            yield Finding("host", "warn", *problem)
+
+
 def check_ports(config: Config) -> Iterator[Finding]:
     """Check that the ports of Nimbus and of the slots are free."""
     for name, port in (
@@ -152,5 +161,5 @@ def check_zookeeper(config: Config) -> Iterator[Finding]:
 
 
 CHECKS: tuple[Callable[[Config], Iterator[Finding]], ...] = (
-    check_python, check_build, check_packages, check_disk, check_ports, check_zookeeper, check_nimbus,
+    check_python, check_build, check_packages, check_disk, check_hosts, check_ports, check_zookeeper, check_nimbus,
 )  # fmt: skip

@@ -11,11 +11,12 @@ import contextlib
 import logging
 import re
 import socket
+import ssl
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from math import inf
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 from kazoo import exceptions as zk
@@ -32,6 +33,7 @@ SCHEME = "zookeeper://"
 LABEL = r"[A-Za-z0-9_-]{1,63}"
 SERVER = re.compile(rf"(\[[0-9A-Fa-f:.]+\]|{LABEL}(?:\.{LABEL})*\.?):(\d{{1,5}})\Z")
 ROOT = re.compile(r"(/[A-Za-z0-9_.-]+)+\Z")
+CERTIFICATE_ALERT = re.compile(r"ALERT_(\w*CERTIFICATE\w*|UNKNOWN_CA)")  # as OpenSSL names what a server has sent
 CLOSE_S = 0.6
 SILENT_S = 1.5  # which leaves a write the time to finish on another server
 SLOW_FOR_S = 60.0  # for so long after leaving a server, the next gets twice the time, because all may just be slow
@@ -76,6 +78,27 @@ class ZooKeeperTls:
         """The options for kazoo."""
         own = {"certfile": self.cert, "keyfile": self.key} if self.cert else {}
         return {"use_ssl": True, "verify_certs": True, "check_hostname": True, "ca": self.ca, **own}
+
+
+class CertificateRejection(NamedTuple):
+    """Which certificate has ended a TLS handshake, and why."""
+
+    message: str
+    fix: str
+
+
+def find_rejection(server: str, error: Exception) -> CertificateRejection | None:
+    """Return the rejection behind kazoo's `error` of connecting to `server`, if there is one."""
+    cause = error.__context__
+    if isinstance(cause, ssl.SSLCertVerificationError):
+        message = f"the certificate of ZooKeeper server {server} was rejected: {cause.verify_message.rstrip('.')}"
+        fix = "It must be current, name the host in nimbus.state, and be signed by nimbus.zookeeper.ca.file"
+        return CertificateRejection(message, fix)
+    if isinstance(cause, ssl.SSLError) and (alert := CERTIFICATE_ALERT.search(cause.reason or "")):
+        message = f"ZooKeeper server {server} rejected our client certificate: {alert[1].replace('_', ' ').lower()}"
+        fix = "Set nimbus.zookeeper.cert.file and nimbus.zookeeper.key.file to one that the server trusts"
+        return CertificateRejection(message, fix)
+    return None
 
 
 def parse(url: str) -> ZooKeeperAddress:
@@ -128,6 +151,7 @@ class ZooKeeperConnection:
         self._server: tuple[object, ...] = ()  # in kazoo's form: host, address and port
         self._unanswered_since = inf
         self._left_at = -inf
+        self._rejections: dict[str, CertificateRejection] = {}  # by server, since the last connection
         self._note_session()
         self._watch_servers()
         self._client.add_listener(self._hear)
@@ -145,12 +169,24 @@ class ZooKeeperConnection:
 
         def noting(*arguments: Any) -> tuple[float, float]:
             self._client.last_zxid = 0
-            read_ms, connect_ms = connect(*arguments)
+            try:
+                read_ms, connect_ms = connect(*arguments)
+            except Exception as error:
+                self._note_failure(f"{arguments[0]}:{arguments[-1]}", error)
+                raise
+            self._rejections = {}
             self.session_s = read_ms * 1.5 / 1000
             self._server, self._unanswered_since = arguments, inf
             return read_ms, connect_ms
 
         connection._connect = noting
+
+    def _note_failure(self, server: str, error: Exception) -> None:
+        """Remember a rejected certificate, which kazoo takes for a dropped connection."""
+        if rejection := find_rejection(server, error):
+            if self._rejections.get(server) != rejection:
+                log.warning("%s. %s", *rejection)
+            self._rejections = {**self._rejections, server: rejection}
 
     def _watch_servers(self) -> None:
         """Note each answer, and keep kazoo from spending the whole session on connecting to a silent server."""
@@ -307,6 +343,8 @@ class ZooKeeperConnection:
         except zk.AuthFailedError:
             raise NotAllowed("ZooKeeper refused the credentials") from None
         except LOST as error:
+            if rejection := next(iter(self._rejections.values()), None):
+                raise ClusterUnavailable(f"state store unavailable: {rejection.message}", rejection.fix) from None
             raise unavailable(f"ZooKeeper at {place.servers} is not responding ({type(error).__name__})") from None
         except zk.KazooException as error:
             raise StoreError(f"ZooKeeper at {place.servers}: {type(error).__name__} {error}") from None

@@ -54,6 +54,23 @@ def is_loopback(host: str) -> bool:
         return host == "localhost"
 
 
+def find_loopback_problem(setting: str, host: str) -> tuple[str, str] | None:
+    """Return a warning and its fix if `host` is a name for which `bind` would choose a loopback address.
+
+    Debian and Ubuntu list a machine's own name as 127.0.1.1.
+    """
+    with suppress(OSError, UnicodeError):
+        if not is_loopback(host) and is_loopback(ip := resolve_own_host(host)):
+            warning = f"{setting} is {host}, which resolves to {ip} here, so other machines cannot connect"
+            return warning, f"Set {setting} to this machine's IP address, or correct /etc/hosts"
+    return None
+
+
+def resolve_own_host(host: str) -> str:
+    """Return the IP address on which to listen for `host`. Raises gaierror."""
+    return str(posix.getaddrinfo(host.strip("[]"), None, type=posix.SOCK_STREAM)[0][4][0])
+
+
 def check_exposure(host: str, keys: Keys | None, insecure: bool) -> None:
     """Raises NotAllowed if other machines can reach `host`, there are no keys, and `insecure` does not allow that."""
     if keys is None and not insecure and not is_loopback(host):
@@ -111,8 +128,7 @@ def make_socket(
 def bind(socket: Socket, host: str, port: int) -> int:
     """Bind to `host:port` (0: any free port) and return the port. Closes the socket on Refused or UsageError."""
     try:
-        where = posix.getaddrinfo(host.strip("[]"), None, type=posix.SOCK_STREAM)[0][4][0]
-        socket.bind(endpoint(str(where), port or "*"))
+        socket.bind(endpoint(resolve_own_host(host), port or "*"))
     except posix.gaierror:
         socket.close()
         raise UsageError(f"{host!r} is not an address of this machine", "Use a local address, e.g. 127.0.0.1") from None

@@ -23,7 +23,7 @@ from rainband.host.pods import is_in_pod, read_revision
 from rainband.host.signals import stop_on_signals
 from rainband.messaging.keys import cluster_keys
 from rainband.messaging.rpc import RpcServer, error_of, failure_of
-from rainband.messaging.sockets import is_loopback
+from rainband.messaging.sockets import find_loopback_problem, is_loopback
 from rainband.nimbus.bundle_replication import (
     COPY_S,
     BundleCopied,
@@ -101,6 +101,8 @@ class NimbusService:
 
     def __init__(self, config: Config) -> None:
         keys = cluster_keys(config["keys.dir"])
+        if problem := find_loopback_problem("nimbus.host", config["nimbus.host"]):
+            log.warning("%s. %s", *problem)
         opened = open_storage(config)
         try:
             server = RpcServer(config["nimbus.host"], config["nimbus.port"], keys)

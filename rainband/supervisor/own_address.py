@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from rainband.config.settings import Config
-from rainband.messaging.sockets import is_loopback, split_address
+from rainband.messaging.sockets import find_loopback_problem, is_loopback, split_address
 
 RETRY_S = 1.0
 
@@ -23,6 +23,8 @@ def choose_host(config: Config) -> str:
     """
     configured: str = config["supervisor.host"]
     if "supervisor.host" in config.explicit or not config["keys.dir"]:
+        if problem := find_loopback_problem("supervisor.host", configured):
+            logger.warning("%s. %s", *problem)
         return configured
     seeds = config["nimbus.seeds"]
     if not (addresses := find_addresses_towards(seeds)):

@@ -155,7 +155,11 @@ def test_tls_with_a_certificate_of_our_own(certificates: Path, auth: Path, tmp_p
             assert "(TLS)" in found[0]["text"]
             assert [one["state"] for one in doctor(tmp_path, **known)] == ["bad"]
             other = {**settings, "nimbus.zookeeper.ca.file": str(certificates / "client.crt")}
-            assert [one["state"] for one in doctor(tmp_path, **known, **other)] == ["bad"]
+            (finding,) = doctor(tmp_path, **known, **other)
+            assert finding["state"] == "bad"
+            assert f"the certificate of ZooKeeper server 127.0.0.1:{port} was rejected" in finding["text"]
+            (finding,) = doctor(tmp_path, **known, **{"nimbus.zookeeper.ca.file": certificates / "ca.pem"})
+            assert f"ZooKeeper server 127.0.0.1:{port} rejected our client certificate" in finding["text"]
 
 
 def test_files_for_tls_that_cannot_be(tmp_path: Path) -> None:

@@ -2,7 +2,10 @@
 
 import pytest
 
+from rainband.cli import doctor
 from rainband.config.settings import Config
+from rainband.messaging import sockets
+from rainband.nimbus import service
 from rainband.supervisor import own_address
 
 KEY = {"keys.dir": "/etc/rainband"}
@@ -27,3 +30,20 @@ def test_only_a_supervisor_with_a_key_and_no_host_leaves_loopback(monkeypatch, s
 
 def test_the_route_to_a_local_nimbus_is_loopback():
     assert own_address.find_addresses_towards(["127.0.0.1:6627"]) == ["127.0.0.1"]
+
+
+@pytest.mark.parametrize(
+    ("host", "ip", "is_warned"),
+    [("alpha", "127.0.1.1", True), ("alpha", "::1", True), ("alpha", "10.0.0.2", False), ("localhost", "::1", False)],
+)
+def test_the_daemons_and_doctor_warn_of_a_name_that_resolves_to_loopback(monkeypatch, caplog, host, ip, is_warned):
+    monkeypatch.setattr(sockets, "resolve_own_host", lambda host: ip)
+    monkeypatch.setattr(service, "open_storage", lambda config: 1 / 0)
+    config = Config.layer({"supervisor.host": host, "nimbus.host": host})
+    with pytest.raises(ZeroDivisionError):
+        service.NimbusService(config)
+    assert own_address.choose_host(config) == host
+    findings = [f"{finding.text}. {finding.fix}" for finding in doctor.check_hosts(config)]
+    assert findings == caplog.messages
+    starts = [f"{daemon}.host is alpha, which resolves to {ip} here" for daemon in ("nimbus", "supervisor")]
+    assert [text.rpartition(", so ")[0] for text in findings] == (starts if is_warned else [])
