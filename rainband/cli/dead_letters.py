@@ -1,4 +1,4 @@
-"""`rainband dead-letters`: list the rows that a topology has given up, or replay them."""
+"""`rainband dead-letters`: list the rows that a topology has given up, replay them, or discard them."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import click
 
 from rainband.cli import options
 from rainband.cli.failures import labelled
-from rainband.cli.output import one_line, print_json, print_note, print_text
+from rainband.cli.output import one_line, print_json, print_note, print_result, print_text
 from rainband.errors import NeedsConsent, UsageError
 from rainband.metrics.health import lateness_setting
 from rainband.metrics.next_step import choose_next_step
@@ -35,7 +35,9 @@ UNGROUPED_MAX = 10  # so few can be read one by one
 @click.option("--newest", is_flag=True, help=f"List only the newest ones: {SHOWN}, or --limit.")
 @click.option("--replay", is_flag=True, help="Replay the dead letters to their component, once.")
 @click.option("--out-of-order", is_flag=True, help="With --replay: let in_order bolts process late rows at once.")
-@click.option("--yes", "-y", is_flag=True, help="Do not ask before replaying into a keyed sink or a window.")
+@click.option("--discard", is_flag=True, help="Delete the dead letters permanently.")
+@click.option("--id", "ids", metavar="ID", multiple=True, help="With --discard: only this dead letter (repeatable).")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask before discarding, or before a risky replay.")
 @options.cluster_options
 @options.json_option
 @options.traceback_option
@@ -47,6 +49,8 @@ def dead_letters_command(
     newest: bool,
     replay: bool,
     out_of_order: bool,
+    discard: bool,
+    ids: tuple[str, ...],
     yes: bool,
     client: Client,
     as_json: bool,
@@ -57,7 +61,14 @@ def dead_letters_command(
 
     Deploy a fix with submit --replace, then use --replay. A row that fails again becomes a new dead letter. One that is
     late for its component stays a dead letter. The exit code is 1 if any could not be replayed.
+
+    Use --discard for those that no fix can save. To keep a copy, export them with --json first.
     """
+    if discard and (replay or late or newest or limit is not None):
+        message = "--discard cannot be combined with --replay, --late, --limit or --newest"
+        raise UsageError(message, "Select the dead letters with --component or --id")
+    if ids and not discard:
+        raise UsageError("--id is only for discarding", "Add --discard")
     if replay and late:
         raise UsageError("late rows cannot be replayed, because their time has passed", "Export them with --json")
     if replay and (limit is not None or newest):
@@ -66,6 +77,9 @@ def dead_letters_command(
     if out_of_order and not replay:
         raise UsageError("--out-of-order is only for a replay", "Add --replay")
     running = client.topology(name)
+    if discard:
+        discard_letters(running, component, ids, yes, as_json)
+        return 0
     if replay:
         return replay_letters(running, component, yes, as_json, out_of_order)
     if limit is None and (newest or not as_json):
@@ -137,6 +151,21 @@ def replay_letters(running: Running, component: str | None, yes: bool, as_json: 
     return 1 if done.left else 0
 
 
+def discard_letters(running: Running, component: str | None, ids: tuple[str, ...], yes: bool, as_json: bool) -> None:
+    """Discard, and ask first in a terminal. Dead letters that arrive while it asks are kept."""
+    until = None
+    if not yes and sys.stdin.isatty():
+        stored = running.dead_letters(component=component, limit=1, newest=True)
+        until = stored.letters[-1].id if stored.letters else ""
+        count = len(set(ids)) or stored.kept
+        question = f"Permanently delete {counted(count, 'dead letter')} of {component or running.name}?"
+        if stored.letters and not click.confirm(question, err=True):
+            print_result(as_json, {"discarded": 0}, "nothing was discarded")
+            return
+    count = running.discard_dead_letters(component, ids=ids or None, until=until).discarded
+    print_result(as_json, {"discarded": count}, f"{counted(count, 'dead letter')} discarded")
+
+
 def lines(
     stored: StoredLetters, name: str, late: bool, unadvised: Container[str] = (), newest: bool = False,
     has_advice: bool = False,
@@ -150,6 +179,8 @@ def lines(
         yield f"    {one_line(f'from {letter.origin}: {pairs(letter.values)}')}"
         if letter.state:
             yield f"    state: {one_line(pairs(letter.state))}"
+        if not late:
+            yield f"    id: {letter.id}"
     if stored.groups and (stored.kept > UNGROUPED_MAX or stored.kept > len(stored.letters)):
         yield "by error:"
         for group in stored.groups:

@@ -9,7 +9,14 @@ from __future__ import annotations
 
 from typing import Any, Literal, Union
 
-from rainband.records.letters import AskLetters, LettersFound, ReplayLetters, ReplayProgress
+from rainband.records.letters import (
+    AskLetters,
+    DiscardLetters,
+    DiscardProgress,
+    LettersFound,
+    ReplayLetters,
+    ReplayProgress,
+)
 from rainband.records.probes import AskProbe, LoopBlocked, ProbeProgress
 from rainband.records.record import Record, Sender, Token
 from rainband.records.states import AskStates, StatesFound
@@ -76,7 +83,7 @@ class AskSinkRows(Record, frozen=True, tag="ask_sink_rows"):
 
 Question = Union[
     AskStacks, AskTuples, AskPending, AskStates, SetLogLevel, AskProfile, AskLetters, ReplayLetters, AskProbe,
-    AskSinkRows,
+    AskSinkRows, DiscardLetters,
 ]
 
 
@@ -187,7 +194,7 @@ class SinkRows(Record, frozen=True, tag="sink_rows"):
 
 Answer = Union[
     StacksText, TappedTuples, PendingRows, StatesFound, CurrentLogLevel, Profile, LettersFound, ReplayProgress,
-    ProbeProgress, LoopBlocked, SinkRows,
+    ProbeProgress, LoopBlocked, SinkRows, DiscardProgress,
 ]
 
 

@@ -10,7 +10,7 @@ from rainband.client.previews import review_rollback
 from rainband.client.savepoints import Adjustments
 from rainband.records.deploys import Version
 from rainband.records.history import History
-from rainband.records.letters import Replayed, StoredLetters
+from rainband.records.letters import Discarded, Replayed, StoredLetters
 from rainband.records.logs import Logs
 from rainband.records.probes import Probe
 from rainband.records.questions import Profile, TappedTuple, Trace
@@ -23,6 +23,7 @@ from rainband.ui.answers import ListedTopologies, ListedVersions, Outcomes, Sett
 from rainband.ui.cluster_view import ClusterView
 from rainband.ui.planned import settings_of_daemons
 from rainband.ui.questions import (
+    DiscardOrder,
     KillOrder,
     LogLevelOrder,
     Nothing,
@@ -131,6 +132,11 @@ def _dead_letters(view: ClusterView, asked: Question) -> StoredLetters:
 def _replay(view: ClusterView, asked: Question) -> Replayed:
     order: ReplayOrder = asked.given
     return view.running(asked.name).replay_dead_letters(order.component, order.force, out_of_order=order.out_of_order)
+
+
+def _discard(view: ClusterView, asked: Question) -> Discarded:
+    order: DiscardOrder = asked.given
+    return view.running(asked.name).discard_dead_letters(order.component, ids=order.ids, until=order.until)
 
 
 STORM: dict[str, Callable[[ClusterView, Question], object]] = {
@@ -271,6 +277,14 @@ ENDPOINTS = (
         Replayed,
         _replay,
         ReplayOrder,
+        Role.OPERATE,
+    ),
+    Endpoint(
+        f"{NAMED}/dead-letters/discard",
+        "Delete its stored dead letters. Responds when that is saved",
+        Discarded,
+        _discard,
+        DiscardOrder,
         Role.OPERATE,
     ),
     Endpoint(

@@ -95,6 +95,14 @@ class ReplayOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     out_of_order: bool = False
 
 
+class DiscardOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """All dead letters, or only those of one `component`, those with these `ids`, or those up to the id `until`."""
+
+    component: str | None = None
+    ids: tuple[str, ...] | None = None
+    until: str | None = None
+
+
 class ProfileSeconds(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """How long to observe."""
 

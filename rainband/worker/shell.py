@@ -12,7 +12,7 @@ from collections.abc import Callable
 from rainband.host.messages import Assign, CheckpointDone, PeerDied, PeerLoading, Stop
 from rainband.records.checkpoints import CheckpointPart, PacedCheckpoint
 from rainband.records.heartbeats import WorkerHeartbeat, WorkerState
-from rainband.records.letters import ReplayProgress
+from rainband.records.letters import DiscardProgress, ReplayProgress
 from rainband.records.placement import Assignment, Slot
 from rainband.records.questions import Answer
 from rainband.worker.reporting.answers import answer_to
@@ -102,6 +102,8 @@ class WorkerShell:
             if isinstance(answer, ReplayProgress) and answer.done.replayed:
                 # The last heartbeat may say that the topology is drained, so send a new one before the answer.
                 self.beat(now)
+            elif isinstance(answer, DiscardProgress) and answer.is_saved:
+                self.beat(now)  # Nimbus bases its advice, and a deploy without state its letters, on the heartbeat
             return answer
         return None
 

@@ -35,7 +35,7 @@ REQUESTS = schemathesis.Config.from_dict(
             },
             # No schema can say which components and conditions there are.
             {
-                "include-path-regex": "/(tap|state|rows|dead-letters|dead-letters/replay)$",
+                "include-path-regex": "/(tap|state|rows|dead-letters|dead-letters/(replay|discard))$",
                 "checks": {"positive_data_acceptance": {"expected-statuses": ["2xx", "400"]}},
             },
             # `with_state` and `drop_state` exclude each other, and there is no version to return to.

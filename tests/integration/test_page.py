@@ -176,12 +176,23 @@ def test_rows_that_were_given_up_are_shown_and_replayed_on_a_phone(address, brow
     browser.run("order = document.querySelector('[name=order]'); order.value = 'oldest'")
     browser.run("order.dispatchEvent(new Event('change'))")
     browser.until_true(f"JSON.stringify({errors}.reverse()) === JSON.stringify({json.dumps(newest_first)})")
+    browser.run("document.querySelector('.discard').click()")
+    browser.until_text("Discard 3\u00a0dead letters")
+    browser.run("document.querySelector('dialog button').click()")
+    oldest, *others = running.dead_letters().letters
+    browser.run("document.querySelector('.letters .identity button').click()")
+    browser.until_text(f"--discard --id {oldest.id}")
+    assert not browser.run(cut_off)
+    browser.run("document.querySelector('dialog .sure').click()")
+    for expected in ("1\u00a0dead letter discarded", "2\u00a0dead letters stored"):
+        browser.until_text(expected)
+    assert list(running.dead_letters().letters) == others
     browser.run("document.querySelector('.replay').click()")
     browser.until_text("rainband dead-letters mistaken --replay")
     browser.until_text("will be late for revenue")
     browser.run("document.querySelector('dialog .sure').click()")
     browser.until_text("dead letters replayed")
-    running.wait_until(lambda now: now.components["parse"].acked == 3, timeout_s=60)
+    running.wait_until(lambda now: now.components["parse"].acked == 2, timeout_s=60)
 
 
 def test_the_graph_connects_the_neighbors_of_a_hidden_helper(address, browser):

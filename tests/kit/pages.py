@@ -32,7 +32,9 @@ CONNECTORS = [
     page for page in GUIDE if page.parent.name == "connectors" and page.stem not in ("overview", "writing-a-connector")
 ]
 BLOCK = re.compile(r'^```(?P<language>\w*)(?: title="(?P<title>[^"]+)")?\n(?P<text>.*?)^```$', re.M | re.S)
-VARYING = re.compile(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d|\d+\.\d+ ?m?s\b|pid \d+|127\.0\.0\.1:\d+|upload(ed)? /.*")
+VARYING = re.compile(
+    r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d|\d+\.\d+ ?m?s\b|pid \d+|127\.0\.0\.1:\d+|upload(ed)? /.*|id: [0-9a-f]{11}-\S+"
+)
 # Only a busy machine prints these.
 PROGRESS = re.compile(r"^(still (replacing|loading)|warning: the code of .* s to import,) .*\n", re.M)
 # These only look, so a reader would repeat them until the cluster has caught up.

@@ -1,4 +1,4 @@
-// The stored dead letters or late rows of a topology, and the dialog that replays dead letters.
+// The stored dead letters or late rows of a topology, and the dialogs that replay and discard dead letters.
 
 import { h } from "./dom.js";
 import { count, dayAndClock, number } from "./format.js";
@@ -12,7 +12,7 @@ const ORDERS = { error: "by error", newest: "newest first", oldest: "oldest firs
 
 export class LettersPage {
   constructor({ name, part }, draw) {
-    Object.assign(this, { name, part, draw, title: `${name}: dead letters`, component: "", asked: null, done: "", order: "error", outOfOrder: false });
+    Object.assign(this, { name, part, draw, title: `${name}: dead letters`, component: "", asked: null, discarding: null, done: "", order: "error", outOfOrder: false });
     this.stream = new Stream(name, draw);
   }
 
@@ -45,7 +45,7 @@ export class LettersPage {
     const sorted = (letters) => (this.newest ? [...letters].reverse() : letters);
     const orders = Object.entries(ORDERS).filter(([order]) => !late || order !== "error").map(([order, text]) =>
       h("option", { key: order, value: order, selected: order === this.order }, text));
-    const row = (one, error) => letter(this.name, one, now?.components[one.component], now?.labels, error);
+    const row = (one, error) => letter(this.name, one, now?.components[one.component], now?.labels, error, !late && (() => this.askToDiscard(one)));
     // Workers of an earlier release send no groups.
     const list = () => (found.groups.length ? groupList(found, row, now?.labels)
       : h("ol", { key: "letters", class: "letters" }, sorted(found.letters).map((one) => row(one, one.error))));
@@ -54,10 +54,11 @@ export class LettersPage {
         h("label", null, "Component ", h("select", { onchange: choose }, h("option", { value: "" }, "all"), Object.keys(now?.components ?? {}).map((name) => h("option", { key: name, value: name }, labelOf(now.labels, name))))),
         h("label", null, "Order ", h("select", { name: "order", onchange: sort }, orders)),
         h("button", { type: "button", disabled: busy, onclick: () => this.list.request() }, "Refresh"),
-        !late && h("button", { type: "button", class: "replay", disabled: !found?.kept, onclick: () => this.ask({}) }, "Replay")),
+        !late && h("button", { type: "button", class: "replay", disabled: !found?.kept, onclick: () => this.ask({}) }, "Replay"),
+        !late && h("button", { type: "button", class: "discard danger", disabled: !found?.kept, onclick: () => this.askToDiscard(null) }, "Discard")),
       failed && problem(failed), this.done && !late && h("p", { key: "done", class: "advice", role: "status" }, this.done), late && now && latenessAdvice(now),
       found && [h("p", { class: "none" }, factsOf(found, now, late, this.newest)), list()],
-      this.asked && this.dialog(found));
+      this.asked && this.dialog(found), this.discarding && this.discardDialog());
   }
 
   ask(asked) {
@@ -96,6 +97,46 @@ export class LettersPage {
       this.ask(error.code === "needs_consent" ? { warning: error.message } : { failed: error });
     }
   }
+
+  /** Opens the dialog for one letter, or for all. It counts those anew, and spares any that arrive later. */
+  askToDiscard(chosen) {
+    const scope = this.component ? { component: this.component } : {};
+    const stored = chosen ? null : new Requested(`${this.stream.path}/dead-letters`, this.draw, { ...scope, limit: 1, newest: true });
+    this.showDiscard({ chosen, scope, stored });
+    stored?.request();
+  }
+
+  showDiscard(discarding) {
+    this.discarding = discarding;
+    this.draw();
+  }
+
+  discardDialog() {
+    const { chosen, scope, stored, busy, failed = stored?.failed } = this.discarding;
+    const size = chosen ? 1 : stored.found?.kept;
+    const order = chosen ? { ids: [chosen.id] } : { ...scope, until: stored.found?.letters[0]?.id };
+    const selection = chosen ? ` --id ${chosen.id}` : this.component && ` --component ${this.component}`;
+    return h("dialog", { key: "discard", ref: (element) => element.showModal(), onclose: () => this.showDiscard(null), "aria-label": "Discard dead letters" },
+      h("h2", null, `Discard ${size === undefined ? "dead letters" : count(size, "dead letter")}`),
+      h("p", null, "Discarded rows are deleted permanently, and cannot be replayed."),
+      h("p", { class: "facts" }, "In a terminal: ", h("code", null, `rainband dead-letters ${this.name} --discard${selection}`)),
+      failed && problem(failed),
+      h("footer", null, h("button", { type: "button", onclick: () => this.showDiscard(null) }, "Cancel"),
+        h("button", { type: "button", class: "sure danger", disabled: !!busy || !size, onclick: () => this.discard(order) }, "Discard")));
+  }
+
+  async discard(order) {
+    const { chosen, scope, stored } = this.discarding;
+    this.showDiscard({ chosen, scope, stored, busy: true });
+    try {
+      const { discarded } = await tell(`${this.stream.path}/dead-letters/discard`, order);
+      this.done = `${count(discarded, "dead letter")} discarded.`;
+      this.showDiscard(null);
+      this.list.request();
+    } catch (failed) {
+      this.showDiscard({ chosen, scope, stored, failed });
+    }
+  }
 }
 
 function factsOf({ letters, groups, kept, silent }, now, late, newest) {
@@ -126,12 +167,14 @@ function groupList({ groups, kept }, row, labels) {
 }
 
 /** After a replay, or without an event_time, how late a row was says nothing about the disorder of the source. */
-function letter(topology, one, component, labels, error) {
+function letter(topology, one, component, labels, error, discard) {
   const from = one.origin || (one.source !== one.component && labelOf(labels, one.source));
   return h("li", { key: one.id }, error && h("strong", null, error),
     h("p", { class: "facts" }, `${dayAndClock(one.at)} at `, words(`\`${one.component}\``, null, (name) => linkOf(topology, name), labels), from && `, from ${from}`,
       one.lateness_needed_s > 0 && !component?.got_replays && !component?.needs_event_time && `; lateness_s = ${Math.ceil(one.lateness_needed_s)} would have kept it`),
-    fields(one.values), one.state !== null && one.state !== undefined && h("details", null, h("summary", null, "State"), h("code", null, shown(one.state))));
+    fields(one.values), one.state !== null && one.state !== undefined && h("details", null, h("summary", null, "State"), h("code", null, shown(one.state))),
+    discard && h("p", { class: "facts identity" }, h("code", null, one.id),
+      h("button", { type: "button", "aria-label": `Discard dead letter ${one.id}`, onclick: discard }, "Discard")));
 }
 
 const fields = (values) => h("dl", null, Object.entries(values).map(([name, value]) => h("div", null, h("dt", null, name), h("dd", null, h("code", null, shown(value))))));

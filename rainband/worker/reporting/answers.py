@@ -5,10 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rainband.records.heartbeats import WorkerState
-from rainband.records.letters import AskLetters, ReplayLetters
+from rainband.records.letters import AskLetters, DiscardLetters, ReplayLetters
 from rainband.records.probes import AskProbe
 from rainband.records.questions import Answer, AskPending, AskSinkRows, AskTuples
 from rainband.records.states import AskStates
+from rainband.worker.letters.discard import discard_letters
 from rainband.worker.reporting.trace import pending_rows
 
 if TYPE_CHECKING:
@@ -26,6 +27,9 @@ def answer_to(question: object, worker: Worker, now: float) -> Answer | None:
         return worker.letter_answers.answer(question, worker.plan, worker.config["topology.tap.mask"], now)
     if isinstance(question, ReplayLetters) and is_restored:
         return worker.replays.answer(question)
+    if isinstance(question, DiscardLetters) and is_restored:
+        stores = [local_task.letters for local_task in worker.wiring.tasks.values()]
+        return discard_letters(question, stores, has_write_failed=worker.lifecycle.saver.write_error is not None)
     if isinstance(question, AskProbe) and is_restored:
         return worker.probes.answer(question, now)
     if isinstance(question, AskSinkRows) and is_restored:

@@ -100,7 +100,9 @@ class LetterAnswers:
             letters.append(shown(decode_letter(stores[task][letter_id]), task, plan, masked))
             room -= len(msgspec.msgpack.encode(letters[-1]))
         kept = {} if question.after else dict(counts)
-        yield LettersFound(question.token, tuple(letters), has_more, kept, question.newest, tuple(largest))
+        yield LettersFound(
+            question.token, tuple(letters), has_more, kept, question.newest, tuple(largest), can_discard=True
+        )
 
     def forget_unused(self, now: float) -> None:
         """Free the memory of listings that have ended."""
