@@ -47,7 +47,7 @@ class PositionSaver:
 
     def save(self, spouts: Iterable[LocalSpout], may_defer: bool = False) -> None:
         """Store each spout's lowest unfinished position. With `may_defer`, large ones wait until they are due."""
-        spouts = [spout for spout in spouts if spout.opened]
+        spouts = [spout for spout in spouts if spout.opened or not spout.letters.has_saved_discards]
         if self.store is None or not spouts:
             return
         clock = spouts[0].runner.clock
@@ -59,7 +59,7 @@ class PositionSaver:
                 pack = self.current[letters_key(spout.task)] = spout.letters.pack()
                 self.unsaved[LETTERS, spout.task] = encode_rows([(self.placements.get(spout.task, 0), pack)])
             # A deploy continues from the position that a paused or finished spout reports.
-            if not (is_early and self._is_large(spout) and spout.runner.active and not spout.drained):
+            if spout.opened and not (is_early and self._is_large(spout) and spout.runner.active and not spout.drained):
                 self._encode(spout)
         if self.unsaved and not (is_early and self.write_error):
             self._write(self.store)
