@@ -16,6 +16,7 @@ import click
 
 from rainband import Tuple
 from rainband.cli import options
+from rainband.cli.confirmed_rows import LastRows
 from rainband.cli.daemons import log_to_stderr, stopped_by_signals
 from rainband.cli.exit_deadline import ExitDeadline
 from rainband.cli.failures import FirstErrors, late_rows, rows_lost
@@ -79,14 +80,20 @@ def sql_command(
         print_note(f"warning: {warning}")
     log_to_stderr(verbose=False)
     clock, deadline = SystemClock(), ExitDeadline(as_json)
-    with stopped_by_signals(lambda: deadline.due(0.0, 130, "the interrupt")), deadline:
+    last_rows = LastRows(topology.plan, False, "use rainband local FILE.sql --state DIR", deadline)
+    if risk := last_rows.describe_risk():
+        print_note(f"warning: {risk}")
+    with stopped_by_signals(deadline.interrupt), deadline:
         with LocalCluster(secrets=secrets) as cluster:
+            cluster._finishes_confirmed_rows = False
             running, errors = cluster.submit(topology), FirstErrors(_note)
             until = clock.now() + (timeout_s or math.inf)
+            stopped = ""
             try:
                 wait = wait_for_news(cluster, topology)
                 stopped, was_drained = watch(running, errors, False, clock, until, _stop_if_unread, REDRAW_S, wait)
             finally:
+                last_rows.finish(cluster, _note, waits=not (stopped or OUTPUT_CLOSED.is_set()))
                 statistics = running.statistics()
                 errors.update(running, statistics)
                 _report_letters(running)

@@ -38,6 +38,10 @@ class StagingSinkProcessor(SinkProcessor):
     def is_complete(self) -> bool:
         return self.unwritten == 0 and self.publish_at != AT_ONCE
 
+    @property
+    def is_ending(self) -> bool:
+        return self.publish_s == AT_ONCE
+
     def end(self, instance: Any) -> None:
         self.publish_at = AT_ONCE
         self.write_next()
@@ -52,8 +56,7 @@ class StagingSinkProcessor(SinkProcessor):
     def report(self, now: float) -> dict[str, Any]:
         """A kill waits while a task reports staged rows, and fails if they are still there at the end."""
         report = SinkProcessor.report(self, now)
-        is_ending = self.publish_s == AT_ONCE
-        if self.has_staged and self.last_written and (is_ending or self.failures):
+        if self.has_staged and self.last_written and (self.is_ending or self.failures):
             why = self.last_error if self.failures else "the commit has not finished"
             table = getattr(self.sink, "_table_name", "") or self.emitter.component
             report["staged"] = f"'{table}' ({why})"

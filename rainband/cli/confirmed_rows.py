@@ -1,0 +1,104 @@
+"""What commands say and do about rows that were confirmed to their source, and so exist nowhere else."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from rainband.clock import SystemClock
+from rainband.config.settings import Config
+
+if TYPE_CHECKING:
+    from rainband.cli.exit_deadline import ExitDeadline
+    from rainband.client.running import Running
+    from rainband.local.cluster import LocalCluster
+    from rainband.local.engine import Engine
+    from rainband.topology.plan import Plan
+
+FIRST_REPORT_S = 0.25
+REPORT_S = 2.0
+
+
+class LastRows:
+    """Finishes the confirmed rows of a local run, unless it `keeps_state`. `remedy` says how to make it keep state.
+
+    After `finish`, `warning` says how many rows were dropped, or is empty.
+    """
+
+    def __init__(self, plan: Plan, keeps_state: bool, remedy: str, deadline: ExitDeadline) -> None:
+        from rainband.topology.confirmed_rows import confirming_spouts
+
+        self.plan = plan
+        self.spouts = [] if keeps_state else confirming_spouts(plan)
+        self.remedy = remedy
+        self.deadline = deadline
+        self.patience_s = float(Config(plan.config)["topology.message.timeout.secs"])
+        self.warning = ""
+        self._rows_left = 0
+        self._report_at = 0.0
+        if self.spouts:
+            deadline.patience_s = self.patience_s
+            deadline.describe_loss = describe_loss
+
+    def describe_risk(self) -> str:
+        """Return the warning for the start of the run, or "" if a crash loses no row."""
+        if not self.spouts:
+            return ""
+        names = ", ".join([self.plan.labels.get(name, name) for name in self.spouts])
+        return (
+            f"a crash would lose rows of {names}, because they are confirmed to their source while only this run has "
+            f"them. To keep them on disk, {self.remedy}"
+        )
+
+    def finish(self, cluster: LocalCluster, note: Callable[[str], None], waits: bool = True) -> None:
+        """Wait for as long as the rows move, or only count them. Another Ctrl-C raises KeyboardInterrupt."""
+        from rainband.local.confirmed_rows import finish_confirmed_rows
+        from rainband.topology.confirmed_rows import describe_dropped
+
+        if not self.spouts:
+            return
+        self._report_at = SystemClock.now() + FIRST_REPORT_S
+        try:
+            if waits:
+                self._rows_left = finish_confirmed_rows(
+                    cluster, self.plan.name, self.patience_s, report=lambda rows: self._report(rows, note)
+                )
+            else:
+                self._rows_left = finish_confirmed_rows(cluster, self.plan.name, 0.0, 0.0)
+        finally:
+            self.deadline.stop_waiting()
+            if self._rows_left:
+                self.warning = f"{describe_dropped(self._rows_left)}. To keep such rows, {self.remedy}"
+                note(f"warning: {self.warning}")
+
+    def _report(self, rows: int, note: Callable[[str], None]) -> None:
+        self._rows_left = rows
+        self.deadline.note_progress()
+        if rows and SystemClock.now() >= self._report_at:
+            self._report_at = SystemClock.now() + REPORT_S
+            waiting = "1 row that was" if rows == 1 else f"{rows:,} rows that were"
+            note(f"finishing {waiting} confirmed to the source; Ctrl-C drops what is left")
+
+
+def describe_loss(engine: Engine) -> str:
+    """Return how many rows a cluster drops whose thread is blocked, so that it cannot be asked for statistics."""
+    from rainband.topology.confirmed_rows import describe_dropped
+    from rainband.worker.reporting.unfinished_rows import count_unfinished_rows
+
+    rows = sum([sum(count_unfinished_rows(worker.wiring).values()) for worker in engine.running_workers()])
+    return describe_dropped(rows) if rows else ""
+
+
+def describe_rows_at_stake(running: Running) -> str:
+    """Return what `kill` adds to its question if confirmed rows are unfinished, or ""."""
+    from rainband.topology.confirmed_rows import count_unfinished
+    from rainband.topology.plan import Plan
+
+    rows = count_unfinished(Plan.decode(running.summary().plan), running.statistics().workers).total()
+    if not rows:
+        return ""
+    waiting = "1 unfinished row was" if rows == 1 else f"{rows:,} unfinished rows were"
+    return (
+        f" {waiting} already confirmed to the source, and what the wait does not finish is lost."
+        " To keep everything, use --savepoint FILE."
+    )

@@ -1,0 +1,65 @@
+"""Counts the confirmed rows that `--drop-state` deletes with the state of a component."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from rainband.config.settings import Config
+from rainband.records.checkpoints import EVERYTHING, Checkpoint
+from rainband.records.statistics import Statistics
+from rainband.topology.confirmed_rows import confirmed_bolts, count_unfinished
+from rainband.topology.plan import Plan
+
+LOOK_S = 0.2
+
+
+def find_emptied_bolts(savepoint: Checkpoint) -> set[str]:
+    """Return the bolts and sinks that lose their confirmed rows, because they or their senders are dropped."""
+    if not savepoint.dropped or not savepoint.plan:
+        return set()
+    plan = Plan.decode(savepoint.plan)
+    dropped = set(plan.components if EVERYTHING in savepoint.dropped else savepoint.dropped)
+    return {
+        name
+        for name in confirmed_bolts(plan)
+        if name in dropped or any(source.component in dropped for source in plan.components[name].inputs)
+    }
+
+
+def count_saved_drops(savepoint: Checkpoint) -> int:
+    """Count those rows in the savepoint of a topology that no longer runs."""
+    bolts = find_emptied_bolts(savepoint)
+    return sum([part.unfinished_rows.get(name, 0) for part in savepoint.parts for name in bolts])
+
+
+def count_running_drops(
+    savepoint: Checkpoint,
+    get_statistics: Callable[[], Statistics],
+    pause: Callable[[float], None],
+    wait_s: float | None,
+) -> int:
+    """Count those rows in a topology that is paused at this savepoint.
+
+    Its sinks still write what the savepoint has. They get up to `wait_s` for that, as they would from Nimbus.
+    """
+    bolts = find_emptied_bolts(savepoint)
+    if not bolts:
+        return 0
+    plan = Plan.decode(savepoint.plan)
+    statistics = get_statistics()
+    if savepoint.is_still:
+        left_s = float(Config(plan.config)["topology.message.timeout.secs"]) if wait_s is None else wait_s
+        while left_s > 0 and _find_writing(statistics, bolts):
+            pause(LOOK_S)
+            left_s -= LOOK_S
+            statistics = get_statistics()
+        # Any other rows in the heartbeats are older than the savepoint, or come from ticks.
+        failing = {name for name in bolts if statistics.components[name].retrying}
+        bolts = failing | _find_writing(statistics, bolts)
+    rows = count_unfinished(plan, statistics.workers)
+    return sum([rows[name] for name in bolts])
+
+
+def _find_writing(statistics: Statistics, bolts: set[str]) -> set[str]:
+    tasks = [task for worker in statistics.workers for task in worker.tasks if task.component in bolts]
+    return {task.component for task in tasks if task.call_s and not task.retrying}
