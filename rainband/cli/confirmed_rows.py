@@ -94,7 +94,8 @@ def describe_rows_at_stake(running: Running) -> str:
     from rainband.topology.confirmed_rows import count_unfinished
     from rainband.topology.plan import Plan
 
-    rows = count_unfinished(Plan.decode(running.summary().plan), running.statistics().workers).total()
+    busy = [worker for worker in running.statistics().workers if worker.in_flight]
+    rows = count_unfinished(Plan.decode(running.summary().plan), busy).total() if busy else 0
     if not rows:
         return ""
     waiting = "1 unfinished row was" if rows == 1 else f"{rows:,} unfinished rows were"
