@@ -40,6 +40,7 @@ from rainband.packaging.bundle import project_of
 from rainband.packaging.environment import recording_variables
 from rainband.packaging.left_behind import modules_left_behind, recording_imports
 from rainband.packaging.packages import PACKAGES, list_package_files
+from rainband.packaging.relative_outputs import warn_of_relative_outputs
 from rainband.packaging.upload_check import UploadCheck, warn_of_variables
 from rainband.records.checkpoints import EVERYTHING
 from rainband.records.deploys import Submission
@@ -147,7 +148,7 @@ def load_code(options: SubmitOptions, output: DeployOutput) -> LoadedCode:
     )  # fmt: skip
     left_behind = modules_left_behind(topology, project, imports) if project else []
     check = UploadCheck(topology, project)
-    for warning in check.warn_of_code():
+    for warning in (*check.warn_of_code(), *warn_of_relative_outputs(topology)):
         output.note(f"warning: {warning}")
         output.warnings.append(warning)
     return LoadedCode(topology, project, fingerprint, tuple(variables | check.find_variables()), left_behind)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import shutil
 import tempfile
 from collections.abc import Callable, Mapping
@@ -13,6 +14,7 @@ from rainband.client.savepoints import Adjustments
 from rainband.client.submission import submit
 from rainband.clock import SystemClock
 from rainband.errors import RainbandError, UsageError
+from rainband.host.outputs import OUTPUTS, keep_outputs
 from rainband.local.error_printer import ErrorPrinter, is_logging_configured
 from rainband.local.printed_lines import PrintFollower
 from rainband.messaging.rpc import RpcClient
@@ -26,6 +28,8 @@ from rainband.topology.secrets import Secrets
 SLOTS = 4
 PRINT_S = 1.0
 TIMEOUT_S = 30.0  # there is no other Nimbus to turn to, and a dead one is noticed sooner
+
+log = logging.getLogger("rainband.local")
 
 
 class ProcessCluster:
@@ -113,4 +117,16 @@ class ProcessCluster:
             if self.follower is not None:
                 self.follower.close()
         finally:
-            shutil.rmtree(self.directory, ignore_errors=True)
+            self._remove_directory()
+
+    def _remove_directory(self) -> None:
+        """Delete everything but what sinks have written to relative paths."""
+        for home in self.directory.glob("*/topologies/[!.]*/"):
+            keep_outputs(home)
+        outputs = sorted(self.directory.glob(f"*/{OUTPUTS}"))
+        if outputs:
+            kept = Path(tempfile.mkdtemp(prefix="rainband-outputs-"))
+            for folder in outputs:
+                folder.rename(kept / folder.parent.name)
+            log.warning("what sinks have written to relative paths is now in %s", kept)
+        shutil.rmtree(self.directory, ignore_errors=True)

@@ -11,6 +11,7 @@ from pathlib import Path
 from rainband.checkpoints.storage import RemoteStateFiles
 from rainband.errors import RainbandError
 from rainband.host.directories import CONTROL, ENDED, WARM, read_plan
+from rainband.host.outputs import keep_outputs
 from rainband.supervisor.core import SupervisorCore
 from rainband.supervisor.disk import SupervisorDisk
 
@@ -32,6 +33,7 @@ class DirectoryCleanup:
         self._disk = disk
         self._core = core
         self._reported: set[str] = set()  # the unclaimed homes that the log has named
+        self._unmoved: set[str] = set()  # likewise, the homes whose output could not be moved
         self._introduce = introduce
         self._logs_kept_s = logs_kept_s
         self._logs_at = 0.0
@@ -49,8 +51,9 @@ class DirectoryCleanup:
             unclaimed = self._core.unclaimed(unused)
             self._report(unclaimed)
             for topology_id in sorted(unused - unclaimed):
-                self._delete_shared_state(topology_id)
-                self._disk.remove_home(topology_id)
+                if self._keep_outputs(topology_id):
+                    self._delete_shared_state(topology_id)
+                    self._disk.remove_home(topology_id)
             self._remove_warm_ups(copying, now)
             if now >= self._logs_at:
                 self._logs_at = now + LOGS_S
@@ -63,6 +66,20 @@ class DirectoryCleanup:
             if trouble != self._trouble:
                 logger.error("cannot clean up %s; workers keep running", trouble)
             self._trouble = trouble
+
+    def _keep_outputs(self, topology_id: str) -> bool:
+        """Move the sinks' output out of a home. Returns False if that fails, which must not hold up other homes."""
+        home = self._disk.home(topology_id)
+        try:
+            folder = keep_outputs(home)
+        except OSError as error:
+            if topology_id not in self._unmoved:
+                logger.error("keeping %s, because the output of its sinks cannot be moved: %s", home, error)
+            self._unmoved.add(topology_id)
+            return False
+        if folder is not None:
+            logger.info("moved the output of the sinks of %s to %s", topology_id, folder)
+        return True
 
     def _report(self, unclaimed: set[str]) -> None:
         if not self._core.heard:  # Nimbus may be about to assign them again

@@ -5,6 +5,7 @@
     <state>/supervisor.id         its id once more, so that it keeps its state if the memory is lost
     <state>/topologies/           homes of the topologies assigned here (see host/directories.py)
     <state>/logs/<topology>/      output of the workers, worker-<port>.log
+    <state>/outputs/              what sinks had written into homes that are gone (see host/outputs.py)
 """
 
 from __future__ import annotations

@@ -23,6 +23,7 @@ from rainband.checkpoints.verification import verified
 from rainband.errors import InvalidTopology, RainbandError, Refused, StoreError
 from rainband.host.directories import BUNDLE, PLAN, STATE, home_of, read_plan, write_file
 from rainband.host.downloads import PIECE_BYTES, Call, download
+from rainband.host.outputs import keep_outputs, start_sink_paths
 from rainband.host.sent_files import name_of_sent, note_sent, note_sent_remote
 from rainband.packaging.bundle import is_opened, open_again, open_bundle
 from rainband.records.requests import Download, GetTopology, StateCopied, Upload
@@ -159,6 +160,7 @@ def localize(topologies: Path, topology_id: str, call: Call) -> None:
     answer = call(GetTopology(topology_id))
     if not isinstance(answer, TopologySummary) or not answer.plan:
         raise StoreError(f"Nimbus has no plan for {topology_id}")
+    keep_outputs(home)  # of a home whose plan is damaged
     prepare_home(home, answer.plan, call)
 
 
@@ -169,6 +171,7 @@ def prepare_home(home: Path, encoded_plan: bytes, call: Call) -> None:
     shutil.rmtree(home, ignore_errors=True)
     open_bundle(data, home)
     write_file(home / BUNDLE, data)
+    start_sink_paths(home)
     prepare_environment(home, plan)
     write_file(home / PLAN, encoded_plan)
 

@@ -18,7 +18,7 @@ from kit.placed import project_module
 from rainband import LocalCluster, TopologyBuilder
 from rainband.checkpoints.pieces import DamagedFile
 from rainband.checkpoints.storage import DELETED_TOGETHER, MissingFolder, RemoteStateFiles
-from rainband.sinks import FileSink, SqlSink
+from rainband.sinks import FileSink
 
 totalled = project_module("totalled")
 Numbers, Total, ROWS, KEYS = totalled.Numbers, totalled.Total, totalled.ROWS, totalled.KEYS
@@ -107,17 +107,3 @@ def test_the_files_of_an_ended_version_are_deleted(tmp_path: Path) -> None:
         assert running.state("total", "k0")["count"] == ROWS // KEYS
         running.kill()
         wait_for_folders()
-
-
-def test_a_sink_whose_rows_would_be_deleted_with_the_topology_says_so(tmp_path: Path) -> None:
-    builder = TopologyBuilder("totals")
-    builder.set_spout("numbers", Numbers())
-    builder.set_bolt("total", Total()).fields_grouping("numbers", ["key"])
-    for kind, place in ("relative", "out"), ("absolute", tmp_path / "out"):
-        builder.set_bolt(f"{kind}-files", FileSink(place), parallelism=2).shuffle_grouping("total")
-        builder.set_bolt(f"{kind}-table", SqlSink("totals", url=f"sqlite:///{place}.db")).shuffle_grouping("total")
-    with LocalCluster(processes=True, supervisors=1, slots=1) as cluster:
-        running = cluster.submit(builder.create_topology())
-        running.wait_drained(90)
-        told = [error.component for error in running.errors() if "is a relative path" in error.error]
-        assert sorted(told) == ["relative-files", "relative-table"]
