@@ -13,6 +13,8 @@ from rainband.cli.main import run
 from rainband.cli.state import key_parts
 from rainband.client.review import review_deploy
 from rainband.client.savepoints import UNCHANGED, Adjustments
+from rainband.nimbus.deploys.admission import apply_reshape
+from rainband.nimbus.entries import Reshape
 from rainband.records.deploys import KeptVersion, Version
 from rainband.streams import StreamBuilder
 
@@ -60,6 +62,22 @@ def test_lost_requirements_name_an_option_only_where_it_exists():
     kept = KeptVersion(Version(3, "shop-3", 0.0, 1.0, "", True, 0), b"")
     (warning,) = review_of(old, shop().plan, rollback_to=kept, with_state=True).warnings
     assert warning.endswith("version 3 has none, so its workers will lack those packages")
+
+
+def test_lost_executors_are_named_even_under_a_new_name():
+    code = word_count()
+    running = apply_reshape(code, Reshape(parallelism={"count": 4, "split": 1}))
+    advice = "To get them back afterwards: rainband rebalance wc -e"
+    assert review_of(running, code).warnings == [
+        f"count goes from 4 executors to 2, the number in the code. {advice} count=4"
+    ]
+    components = {**code.components, "tally": replace(code.components["count"], id="tally")}
+    del components["count"]
+    (warning,) = review_of(running, replace(code, components=components), Adjustments([], {"count": "tally"})).warnings
+    assert warning.startswith("tally goes from 4 executors to 2")
+    kept = KeptVersion(Version(3, "wc-3", 0.0, 1.0, "", True, 0), b"")
+    (warning,) = review_of(running, code, rollback_to=kept, with_state=True).warnings
+    assert "the number in version 3" in warning
 
 
 def test_unknown_settings_and_names_do_not_stop_a_review():
