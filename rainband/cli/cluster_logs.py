@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from datetime import datetime
 
 from rainband.cli.output import print_note, print_result
@@ -13,6 +14,7 @@ from rainband.errors import TopologyNotFound, UsageError, did_you_mean
 from rainband.records.logs import LINES_MAX, LogEntry, LogQuery
 
 UNLABELLED = "lines without a component are shown too; to label them, set log.format=json on the supervisors"
+OLDER_SHOWN = 3
 
 
 class ClusterLogs:
@@ -47,6 +49,8 @@ class ClusterLogs:
     def _read_new(self, places: tuple[str, ...], lines: int) -> list[LogEntry]:
         query = LogQuery(self.name, component=self.component, places=places, lines=LINES_MAX)
         logs = search_logs(self.control, query, SystemClock(), fresh=True)
+        if logs.earlier_runs:
+            self._note_once(describe_runs(logs.run, logs.earlier_runs))
         if logs.silent:
             self._note_once(f"lines may be missing: no response from supervisor {', '.join(logs.silent)}")
         seen = self.seen.setdefault(places, set())
@@ -71,6 +75,12 @@ class ClusterLogs:
         if text not in self.notes:
             self.notes.add(text)
             print_note(text)
+
+
+def describe_runs(shown: str, earlier: Sequence[str]) -> str:
+    """Return the note that names the run being shown, and the latest of the `earlier` ones."""
+    more = f", and {len(earlier) - OLDER_SHOWN} before those" if len(earlier) > OLDER_SHOWN else ""
+    return f"showing {shown}; there are older runs: {', '.join(earlier[-OLDER_SHOWN:])}{more}"
 
 
 def _identity(entry: LogEntry) -> tuple[object, ...]:

@@ -9,7 +9,6 @@ import click
 from rainband.cli import options
 from rainband.cli.output import parse_duration, print_result
 from rainband.cli.topologies import count
-from rainband.errors import NotReached
 from rainband.records.questions import LogLevel
 
 if TYPE_CHECKING:
@@ -27,14 +26,16 @@ if TYPE_CHECKING:
 def loglevel_command(name: str, level: LogLevel, duration: str, logger: str, client: Client, as_json: bool) -> None:
     """Change the log level of the workers of topology NAME for a limited time.
 
-    This applies to messages that your code logs with Python's logging module. `--for 0` restores the old level
-    immediately.
+    This applies to messages that your code logs with Python's logging module, also in workers that restart in the
+    meantime. `--for 0` restores the old level immediately.
     """
     seconds = parse_duration(duration)
     found = client.topology(name).set_log_level(level, seconds, logger)
-    if not found:
-        raise NotReached(f"no worker of {name} has responded", f"See: rainband monitor {name}")
-    levels = ", ".join(sorted(set(found.values())))
-    until = f"for {duration}" if seconds else "again"
-    text = f"{count(len(found), 'worker')} of {name}: {logger or 'all loggers'} at {levels} {until}"
+    if found:
+        levels = ", ".join(sorted(set(found.values())))
+        until = f"for {duration}" if seconds else "again"
+        text = f"{count(len(found), 'worker')} of {name}: {logger or 'all loggers'} at {levels} {until}"
+    else:
+        effect = f"within {duration} get the level {level}" if seconds else "later have their usual level"
+        text = f"no worker of {name} has responded; those that start {effect}"
     print_result(as_json, {"name": name, "logger": logger, "seconds": seconds, "levels": found}, text)

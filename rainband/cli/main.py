@@ -40,6 +40,7 @@ SECTIONS = {
         "top": ("top", "Show a topology live in the terminal."),
         "ui": ("ui", "Serve the cluster's web UI and REST API."),
         "errors": ("monitor", "Show the errors of a topology's components."),
+        "events": ("events", "Show a topology's timeline: deploys, crashes, lost hosts and new errors."),
         "dead-letters": ("dead_letters", "List or replay a topology's dead letters and late rows."),
         "logs": ("logs", "Show the output of a topology's workers."),
         "state": ("state", "Show a bolt's state for one key, or for all keys."),

@@ -2,23 +2,26 @@
 
 from __future__ import annotations
 
+import contextlib
 import shutil
 import threading
-from collections.abc import Sequence
-from datetime import UTC, datetime
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
 import click
 from msgspec.structs import asdict
 
 from rainband.cli import monitor_text, options
+from rainband.cli.events import local_time
 from rainband.cli.failures import rows_lost
 from rainband.cli.output import one_line, parse_duration, print_json, print_note, print_text
 from rainband.clock import Clock, SystemClock
+from rainband.errors import TopologyNotFound, WireError
 
 if TYPE_CHECKING:
     from rainband.client.client import Client
     from rainband.client.running import Running
+    from rainband.records.events import Event
     from rainband.records.heartbeats import ErrorRecord
     from rainband.records.statistics import Statistics
 
@@ -32,7 +35,7 @@ PIPE_COLUMNS = 1000  # what goes to a program or a file is not wrapped, so that 
 @options.cluster_options
 @options.timeout_option(None, "Stop after this time (default: at Ctrl-C).")
 @options.json_option
-@click.option("--since", metavar="TIME", help="Show history instead, such as the last 30m (at most 24h).")
+@click.option("--since", metavar="TIME", help="Show history and events instead, such as the last 30m (at most 24h).")
 @click.option("-v", "--verbose", count=True, help="Also show components and workers; -vv shows each task.")
 def monitor_command(
     name: str, client: Client, timeout_s: float | None, as_json: bool, since: str | None, verbose: int
@@ -40,17 +43,10 @@ def monitor_command(
     """Show what topology NAME is doing, and what is limiting it, once a second."""
     from rainband.client.running import crash_loop
 
-    running = client.topology(name)
     if since is not None:
-        points = running.history(parse_duration(since))
-        if as_json:
-            for point in points:
-                print_json(point)
-        elif points:
-            print_text(monitor_text.past(points, monitor_text.name_counts(running.statistics())))
-        else:
-            print_text(f"no history for {name} in that period")
+        _print_history(client.topology(name, must_exist=False), parse_duration(since), as_json)
         return
+    running = client.topology(name)
     clock = SystemClock()
     end = clock.now() + timeout_s if timeout_s is not None else float("inf")
     screen = Screen(verbose, shutil.get_terminal_size((PIPE_COLUMNS, 0)).columns, clock)
@@ -63,6 +59,28 @@ def monitor_command(
         if clock.now() >= end:
             return
         threading.Event().wait(min(INTERVAL_S, end - clock.now()))
+
+
+def _print_history(running: Running, seconds: float, as_json: bool) -> None:
+    """Raises TopologyNotFound if Nimbus knows nothing of the name."""
+    points = running.history(seconds)
+    try:
+        events = running.events(seconds)
+    except (TopologyNotFound, WireError):  # an older Nimbus has no timeline
+        events = ()
+        if not points:
+            running.summary()
+    if as_json:
+        for point in points:
+            print_json(point)
+        return
+    labels = "acked", "pending"
+    with contextlib.suppress(TopologyNotFound):  # the history outlives its topology
+        labels = monitor_text.name_counts(running.statistics())
+    if points or events:
+        print_text(monitor_text.past(points, labels, events))
+    else:
+        print_text(f"no history for {running.name} in that period")
 
 
 class Screen:
@@ -117,52 +135,74 @@ class Screen:
 @click.argument("component", required=False)
 @options.cluster_options
 @options.json_option
+@click.option("--earlier", is_flag=True, help="With --json, add a line with the errors of earlier versions.")
 @options.verbose("Show tracebacks, too.")
-def errors_command(name: str, component: str | None, client: Client, as_json: bool, verbose: bool) -> None:
+def errors_command(
+    name: str, component: str | None, client: Client, as_json: bool, earlier: bool, verbose: bool
+) -> None:
     """Show the errors of topology NAME, or of one COMPONENT, with only the newest error for each cause.
 
-    In a SQL topology, COMPONENT may also be a table or a view.
+    The errors of earlier versions follow, each with its version. In a SQL topology, COMPONENT may also be a table or a
+    view.
     """
     running = client.topology(name)
-    errors = running.errors() if component is None else _errors_of(running, component)
+    errors, earlier_events = _read_errors(running, component)
     now = running.statistics()
     for error in errors:
         if as_json:
             print_json(error)
             continue
-        print_text(_describe(error, now.labels.get(error.component, "")))
-        if verbose and error.traceback:
-            print_text(error.traceback.rstrip() + "\n")
+        _print_error(error, now.labels, verbose)
     if not errors and not as_json:
         print_text(f"no errors in {component or name}")
     if component is None and (lost := rows_lost(now)):
         (print_note if as_json else print_text)(f"{name}: {lost}")
+    if not as_json:
+        _print_earlier_errors(earlier_events, now.labels, verbose)
+    elif earlier:  # only on request, because programs take each line for a current error
+        print_json({"earlier": earlier_events})
+    elif earlier_events:
+        print_note(f"earlier versions of {name} had errors; to include them, add --earlier")
 
 
-def _errors_of(running: Running, name: str) -> Sequence[ErrorRecord]:
-    """Those of a component, or of all that run a part of a table or a view."""
+def _read_errors(running: Running, name: str | None) -> tuple[Sequence[ErrorRecord], Sequence[Event]]:
+    """Return the current and the earlier errors: all, those of a component, or those of a table or a view."""
     from rainband.topology.plan import Plan
 
+    if name is None:
+        return running.errors(), running.earlier_errors()
     plan = Plan.decode(running.summary().plan)
     step = next((step for step in plan.steps if step.name == name), None)
     if step is None or name in plan.components:
-        return running.errors(name)
-    return [error for error in running.errors() if error.component in step.components]
+        return running.errors(name), running.earlier_errors(name)
+    errors = [error for error in running.errors() if error.component in step.components]
+    events = [event for event in running.earlier_errors() if event.error and event.error.component in step.components]
+    return errors, events
+
+
+def _print_earlier_errors(events: Sequence[Event], labels: Mapping[str, str], verbose: bool) -> None:
+    if events:
+        print_text("\nErrors of earlier versions:")
+    for event in events:
+        if event.error is not None:
+            _print_error(event.error, labels, verbose, prefix=f"version {event.version} ({event.topology_id}): ")
+
+
+def _print_error(error: ErrorRecord, labels: Mapping[str, str], verbose: bool, prefix: str = "") -> None:
+    print_text(prefix + _describe(error, labels.get(error.component, "")))
+    if verbose and error.traceback:
+        print_text(error.traceback.rstrip() + "\n")
 
 
 def _describe(error: ErrorRecord, label: str = "") -> str:
     times = f" ({error.count:,} times" if error.count > 1 else ""
     if times:
-        times += f" since {_local_time(error.first_at)})" if error.first_at else ")"
+        times += f" since {local_time(error.first_at)})" if error.first_at else ")"
     tuple_text = f" on {error.tuple}" if error.tuple else ""
     text = one_line(f"{error.error}{times}{tuple_text}")
     who = "" if error.component.startswith("__") else f"{label or error.component} task {error.task} on "
     where = f"{error.host}:{error.port}" if error.port else error.host
-    return f"{_local_time(error.at)} {who}{where}: {text}"
-
-
-def _local_time(at: float) -> str:
-    return datetime.fromtimestamp(at, UTC).astimezone().isoformat(" ", "seconds")
+    return f"{local_time(error.at)} {who}{where}: {text}"
 
 
 @click.command("stacks")

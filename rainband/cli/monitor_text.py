@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
+from rainband.cli.events import describe_event
 from rainband.cli.failures import evictions, held_rows, labelled, late_rows, slow_states
 from rainband.cli.output import format_duration, one_line
 from rainband.metrics.diagnosis import percent, sentence
@@ -15,6 +16,7 @@ from rainband.records.heartbeats import EventClock
 from rainband.records.statistics import Cause
 
 if TYPE_CHECKING:
+    from rainband.records.events import Event
     from rainband.records.history import HistoryPoint
     from rainband.records.statistics import ComponentStatistics, Diagnosis, Statistics, TaskStatistics
 
@@ -98,15 +100,20 @@ def summary(now: Statistics, width: int) -> tuple[str, str]:
     return header, gap.join([text.rjust(widths[name]) for name, text in cells.items()])
 
 
-def past(points: Sequence[HistoryPoint], labels: tuple[str, str] = ("acked", "pending")) -> str:
-    """A line for each point of the history, with the local time at its end. `labels` are from `name_counts`."""
+def past(
+    points: Sequence[HistoryPoint], labels: tuple[str, str] = ("acked", "pending"), events: Sequence[Event] = ()
+) -> str:
+    """A line for each point of the history, with the local time at its end, and the events between them.
+
+    `labels` are from `name_counts`.
+    """
     acked, pending = labels
     names = ("until", "emitted/s", f"{acked}/s", "p50", "p99", pending, "failed", "dead", "late", "lost", "errors")
     rows = []
     for point in points:
         seconds = point.seconds or 1.0
         rows.append((
-            datetime.fromtimestamp(point.at, UTC).astimezone().strftime("%a %H:%M:%S"),
+            _day_and_time(point.at),
             number(point.emitted / seconds),
             number(point.acked / seconds),
             latency(point.latency.p50_s),
@@ -118,7 +125,16 @@ def past(points: Sequence[HistoryPoint], labels: tuple[str, str] = ("acked", "pe
             number(point.lost),
             number(point.errors),
         ))
-    return columns(names, rows, 80)
+    header, *point_lines = columns(names, rows, 80).split("\n")
+    timed_lines = [(point.at, line) for point, line in zip(points, point_lines, strict=True)]
+    for event in events:
+        timed_lines.append((event.at, f"{_day_and_time(event.at)}  * version {event.version}: {describe_event(event)}"))
+    lines = [line for _, line in sorted(timed_lines, key=lambda timed: timed[0])]
+    return "\n".join([header, *lines] if points else lines)
+
+
+def _day_and_time(at: float) -> str:
+    return datetime.fromtimestamp(at, UTC).astimezone().strftime("%a %H:%M:%S")
 
 
 def components(now: Statistics, width: int) -> str:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
@@ -16,7 +15,7 @@ from rainband.client.savepoints import Adjustments
 from rainband.client.submission import dry_run, log_other_libraries, log_upload_warnings, submit
 from rainband.clock import SystemClock
 from rainband.durations import Seconds, in_seconds
-from rainband.errors import TopologyUnreadable
+from rainband.errors import TopologyNotFound, TopologyUnreadable
 from rainband.messaging.keys import Keys
 from rainband.messaging.rpc import TIMEOUT_S, RpcClient
 from rainband.records.deploys import Submission
@@ -145,10 +144,18 @@ class Client:
         log_upload_warnings(self._rpc, topology)
         return dry_run(self._rpc, topology, replace, start_from, adjustments)
 
-    def topology(self, name: str) -> Running:
-        """Return a handle to the topology `name`. Raises TopologyNotFound."""
-        with contextlib.suppress(TopologyUnreadable):  # return it nevertheless, so that it can be killed
+    def topology(self, name: str, *, must_exist: bool = True) -> Running:
+        """Return a handle to the topology `name`. Raises TopologyNotFound.
+
+        With `must_exist=False`, it may have been removed. The handle can then still read its `events` and `history`.
+        """
+        try:
             name = self._call(GetTopology(name), TopologySummary).name
+        except TopologyUnreadable:
+            pass  # return it nevertheless, so that it can be killed
+        except TopologyNotFound:
+            if must_exist:
+                raise
         return Running(name, self._rpc)
 
     def topologies(self) -> tuple[TopologySummary, ...]:

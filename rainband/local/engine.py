@@ -38,6 +38,7 @@ from rainband.messaging.rpc import error_of
 from rainband.nimbus.core import NimbusCore
 from rainband.packaging.imports import import_set_up_modules
 from rainband.records.deploys import CheckLoad, LoadChecked
+from rainband.records.events import Events, GetEvents
 from rainband.records.heartbeats import HeartbeatReply, WorkerState
 from rainband.records.history import History
 from rainband.records.logs import GetLogs, Logs
@@ -183,8 +184,10 @@ class Engine:
             version = rollback_target(self, request.name, request.rollback_to, request.with_state).version
             earlier = self.submitted_topologies[version.topology_id]
             return Done(self.submit(earlier.topology, earlier.load, request))
-        if isinstance(request, GetHistory):  # only the daemons store history and logs
+        if isinstance(request, GetHistory):  # only the daemons store history, events and logs
             return History(())
+        if isinstance(request, GetEvents):
+            return Events()
         if isinstance(request, GetLogs):
             return Logs()
         if isinstance(request, GetStatistics | GetAllStatistics | GetErrors | GetTopology | ListTopologies):

@@ -9,8 +9,8 @@ import msgspec
 
 from rainband.metrics.histogram import added
 from rainband.metrics.summary import latency_of
-from rainband.records.heartbeats import TASK_MEASURES
-from rainband.records.history import ComponentPoint, HistoryPoint
+from rainband.records.heartbeats import TASK_MEASURES, WorkerState
+from rainband.records.history import ComponentPoint, HistoryPoint, WorkersPoint
 from rainband.records.statistics import Statistics
 
 COUNTS = ("emitted", "acked", "failed", "lost", "errors")
@@ -44,7 +44,15 @@ def totals(statistics: Statistics, at: float) -> HistoryPoint:
             )
             for name, component in statistics.components.items()
         },
+        workers=measure_workers(statistics),
     )
+
+
+def measure_workers(statistics: Statistics) -> WorkersPoint:
+    """Return the memory and CPU of the workers that are alive."""
+    sizes = [worker.rss_bytes for worker in statistics.workers if worker.state is not WorkerState.CRASHED]
+    cores = [load.cpu for load in statistics.worker_loads]
+    return WorkersPoint(sum(sizes), max(sizes, default=0), sum(cores, 0.0), max(cores, default=0.0))
 
 
 def between(earlier: HistoryPoint, now: HistoryPoint, is_new_version: bool = False) -> HistoryPoint:
@@ -93,6 +101,18 @@ def joined(points: Sequence[HistoryPoint]) -> HistoryPoint:
         latency=latency_of(buckets),
         latency_buckets=buckets,
         components=components,
+        workers=_join_workers([point.workers for point in points if point.workers is not None]),
+    )
+
+
+def _join_workers(points: Sequence[WorkersPoint]) -> WorkersPoint | None:
+    if not points:
+        return None
+    return WorkersPoint(
+        rss_bytes=max(point.rss_bytes for point in points),
+        rss_bytes_max=max(point.rss_bytes_max for point in points),
+        cpu=sum(point.cpu for point in points) / len(points),
+        cpu_max=sum(point.cpu_max for point in points) / len(points),
     )
 
 

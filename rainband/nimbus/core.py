@@ -31,7 +31,7 @@ from rainband.nimbus.deploys.preparations import Preparations
 from rainband.nimbus.deploys.savepoint_requests import SavepointRequests
 from rainband.nimbus.deploys.submits import Submits
 from rainband.nimbus.deploys.transitions import Transitions
-from rainband.nimbus.entries import read_counter, read_entries
+from rainband.nimbus.entries import TopologyEntry, read_counter, read_entries
 from rainband.nimbus.hosts.bad_hosts import BadHosts
 from rainband.nimbus.hosts.dead_hosts import DeadHosts, PortCheck
 from rainband.nimbus.hosts.heartbeats import Heartbeats
@@ -42,12 +42,14 @@ from rainband.nimbus.placement.drains import Drains, read_drained
 from rainband.nimbus.placement.rescheduler import Rescheduler
 from rainband.nimbus.reporting.queries import Queries
 from rainband.nimbus.topologies import KnownTopologies, KnownTopology
+from rainband.nimbus.workers.log_levels import with_log_level
 from rainband.nimbus.workers.questions import WorkerQuestions
 from rainband.nimbus.workers.reports import WorkerReports
 from rainband.records.checkpoints import PassPart
 from rainband.records.drains import Drain
 from rainband.records.heartbeats import ErrorRecord, SupervisorHeartbeat
 from rainband.records.history import SavedTotals
+from rainband.records.questions import Answers, GetAnswers, SetLogLevel
 from rainband.records.requests import Failure, GetShutdowns, GetStatistics, Request, Response
 from rainband.records.statistics import Statistics
 from rainband.topology.plan import Plan
@@ -106,6 +108,7 @@ class NimbusCore:
         topologies.counter = read_counter(state.values, entries)
         self._topologies, self._entries, self._capacity = topologies, topologies.entries, topologies.capacity
         self._savepoints, self.news, self.troubles = topologies.savepoints, topologies.news, topologies.troubles
+        self.timeline = topologies.timeline
 
         launch_s = float(self.config["nimbus.task.launch.secs"])
         self._load_checks = LoadChecks(topologies.to_notify.update)
@@ -145,7 +148,15 @@ class NimbusCore:
             **SavepointRequests(topologies, transitions, bundles, self.checkpoints).handlers(),
             **self._backups.handlers(),
             **queries.handlers(),
+            GetAnswers: self._ask_workers,
         }
+
+    def _ask_workers(self, request: GetAnswers, now: float, wall: float) -> Response:
+        entry, question = self.find_entry(request.name), request.question
+        if isinstance(question, SetLogLevel) and not self.worker_questions.is_open(question.token):
+            # Even if the store fails, the running workers still get the order.
+            self._topologies.try_write(entry, with_log_level(entry, question, wall, self.epoch))
+        return Answers(self.worker_questions.ask(entry.topology_id, question, entry.supervisors, now, request.repeat))
 
     def _nimbuses(self) -> tuple[str, ...]:
         return (self.address, *[member for member in self.members if member != self.address])
@@ -181,12 +192,13 @@ class NimbusCore:
 
     def _advance(self, now: float, read_until: float) -> None:
         self.troubles.clear()
+        lease_s = self._registry.liveness.lease_s
         for supervisor in self._registry.expire(read_until):
             if supervisor in self._registry.spared:
                 self.news.spared(supervisor)
             else:
-                self.news.lost(supervisor, self._registry.liveness.lease_s)
-            self._silence(supervisor)
+                self.news.lost(supervisor, lease_s)
+            self._silence(supervisor, f"it has been silent for {lease_s:g} s")
         self._watch(now)
         self._copies.expire(now)
         self._transitions.advance(now)
@@ -195,9 +207,10 @@ class NimbusCore:
         self._rescheduler.advance(now)
         self._topologies.attempt("drain", partial(self._drains.advance, now))
 
-    def _silence(self, supervisor: str) -> None:
+    def _silence(self, supervisor: str, reason: str) -> None:
         """Forget the state of the workers of a dead supervisor."""
         for known in self._topologies.on(supervisor):
+            self.timeline.add_lost_host(known.entry, supervisor, reason)
             known.reports.silence(known.entry.slots_by_supervisor[supervisor])
             known.reports.observe(known.entry)
 
@@ -210,6 +223,8 @@ class NimbusCore:
             self._topologies.attempt(topology_id, partial(self._bad_hosts.look, known, now))
             if known.reports.error_log.new_causes:
                 store_new_causes(self._topologies, known)
+            if known.reports.error_log.for_timeline:
+                self._topologies.record_errors(known)
         save = partial(save_positions, by_id.values(), self._store, self.epoch, now)
         self._topologies.attempt("the record of spout positions", save)
 
@@ -218,7 +233,7 @@ class NimbusCore:
         if self.dead_hosts.finished(check, all_refused, now, read_until):
             self._registry.declare_dead(check.supervisor)
             self.news.refused(check.supervisor)
-            self._silence(check.supervisor)
+            self._silence(check.supervisor, "it is silent, and its worker ports refuse connections")
 
     def should_resign(self, now: float) -> bool:
         """Whether a standby should get its turn, because this Nimbus expects supervisors but hears none."""
@@ -231,6 +246,10 @@ class NimbusCore:
     def totals(self) -> dict[str, SavedTotals]:
         """What the next Nimbus needs to count on, by topology id."""
         return {topology_id: known.statistics.saved() for topology_id, known in self._topologies.by_id.items()}
+
+    def find_entry(self, name: str) -> TopologyEntry:
+        """Return the entry of a running topology. Raises TopologyNotFound or TopologyUnreadable."""
+        return self._topologies.find(name).entry
 
     def scheduled_plans(self) -> list[tuple[Plan, str]]:
         """The plan and lineage id of each topology that wants savepoints on a schedule. Any thread may call this."""

@@ -23,7 +23,7 @@ from rainband.nimbus.placement.scheduler import workers_wanted
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.deploys import KeptVersion
 from rainband.records.lineage import Lineage, lineage_or_implied
-from rainband.records.placement import Assignment, Executor, Slot, TopologyStatus
+from rainband.records.placement import Assignment, Executor, LogLevelOverride, Slot, TopologyStatus
 from rainband.records.record import Record
 from rainband.records.tallies import Tally
 from rainband.topology.plan import Plan
@@ -93,6 +93,7 @@ class TopologyRow(Record, frozen=True):
     deploy: Deploy | None = None  # the one that started this version: see `error_memory.py`
     errors_first_seen: FirstSeen = {}
     awaits_first_run: bool = False  # see `TopologySummary`
+    log_levels: dict[str, LogLevelOverride] = {}  # see `workers/log_levels.py`
 
 
 @dataclass(frozen=True)

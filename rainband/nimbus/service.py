@@ -14,6 +14,7 @@ import msgspec
 from rainband.clock import Clock, SystemClock
 from rainband.cluster.blobs import PIECE_BYTES
 from rainband.cluster.election import ElectionStatus
+from rainband.cluster.event_store import EventStore
 from rainband.cluster.history_store import HistoryStore
 from rainband.config.settings import Config
 from rainband.config.sources import expand_home
@@ -40,10 +41,12 @@ from rainband.nimbus.hosts.backlog import RequestBacklog
 from rainband.nimbus.hosts.port_checker import PortChecker
 from rainband.nimbus.reporting import event_log
 from rainband.nimbus.reporting.audit import OrderLog
+from rainband.nimbus.reporting.events import EventRecorder
 from rainband.nimbus.reporting.history import HistoryRecorder
 from rainband.nimbus.reporting.log_requests import LogRequests
 from rainband.nimbus.storage import OpenedStorage, open_storage
 from rainband.records.checkpoints import PassPart
+from rainband.records.events import GetEvents
 from rainband.records.heartbeats import HeartbeatWanted, SupervisorHeartbeat
 from rainband.records.logs import FoundLogs, GetLogs
 from rainband.records.requests import (
@@ -52,6 +55,7 @@ from rainband.records.requests import (
     Done,
     Download,
     Failure,
+    GetErrors,
     GetHistory,
     GetTopology,
     Kill,
@@ -63,7 +67,7 @@ from rainband.records.requests import (
     Upload,
 )
 from rainband.records.states import GetStates, PassStates
-from rainband.records.statistics import ClusterSummary
+from rainband.records.statistics import ClusterSummary, Errors
 from rainband.topology.plan import Plan
 
 log = logging.getLogger("rainband.nimbus")
@@ -157,6 +161,7 @@ class NimbusService:
         self._copies: BundleReplication | None = None
         directory = expand_home(config["state.dir"]) / "nimbus" if config["nimbus.state"] != "memory" else None
         self._history = HistoryRecorder(HistoryStore(directory))
+        self._events = EventRecorder(EventStore(directory))
         self._orders = OrderLog(directory and directory / "audit.log", clock)
         try:
             opened.election.stand(self.address, server.wake)
@@ -263,7 +268,9 @@ class NimbusService:
         self._opened.store.close()
         if self._nimbus is not None:
             self._history.save_totals(self._nimbus.totals, float("inf"))
+            self._events.record(self._nimbus.timeline, self.clock.wall())
         self._history.store.close()
+        self._events.store.close()
         self._ports.close()
         self._server.close()
 
@@ -310,6 +317,7 @@ class NimbusService:
 
     def _step_down(self, reason: str) -> None:
         log.warning("stale leader: epoch %d is over: %s", self.nimbus.epoch, reason)
+        self._events.record(self.nimbus.timeline, self.clock.wall())
         self._nimbus = None
         self._peers.clear()
         while self._askers:
@@ -378,7 +386,12 @@ class NimbusService:
                 return Done()
             if isinstance(request, GetHistory):
                 return self._history.answer(request, self.clock.wall())
+            if isinstance(request, GetEvents):
+                return self._events.answer(request, self._nimbus.find_entry, self.clock.wall())
             response = self._nimbus.handle(request, now, self.clock.wall())
+            if isinstance(request, GetErrors) and request.with_earlier and isinstance(response, Errors):
+                entry = self._nimbus.find_entry(request.name)
+                response = self._events.add_earlier(response, entry, request.component, self.clock.wall())
             self._log(request, response, self._nimbus, now)
             if isinstance(response, ClusterSummary) and self.config["nimbus.state"] != "memory":
                 response = msgspec.structs.replace(response, disk=disk_space(expand_home(self.config["state.dir"])))
@@ -532,6 +545,7 @@ class NimbusService:
         wall, before = self.clock.wall(), self._history.store.trouble
         self._history.look(lambda request: nimbus.handle(request, now, wall), now, wall)
         self._history.save_totals(nimbus.totals, now)
+        self._events.record(nimbus.timeline, wall)
         if self._history.store.trouble and not before:
             log.warning("%s", self._history.store.trouble)
 

@@ -21,8 +21,10 @@ from rainband.nimbus.placement import assignments
 from rainband.nimbus.placement.capacity import Capacity, Occupancy
 from rainband.nimbus.placement.scheduler import Schedule
 from rainband.nimbus.reporting import views
+from rainband.nimbus.reporting.error_log import is_notice
 from rainband.nimbus.reporting.event_log import EventLog
 from rainband.nimbus.reporting.statistics import TopologyStatistics
+from rainband.nimbus.reporting.timeline import Timeline
 from rainband.nimbus.workers.prober import INTERVAL, Prober
 from rainband.nimbus.workers.reports import WorkerReports
 from rainband.records.checkpoints import Checkpoint
@@ -135,6 +137,7 @@ class KnownTopologies:
         self.changed: set[str] = set(by_id)  # the ids whose placement `rescheduler.py` has yet to check
         self.savepoints = Savepoints()
         self.news = EventLog()
+        self.timeline = Timeline()
         self.to_notify: set[str] = set()  # the supervisors for which there is news
         self.troubles: dict[str, str] = {}
         self.damaged = damaged
@@ -187,6 +190,18 @@ class KnownTopologies:
         statistics = self.by_id[entry.topology_id].statistics
         statistics.scaling, statistics.rebalance_outcome = text, outcome
         self.news.scaling(entry, text)
+
+    def record_errors(self, known: KnownTopology) -> None:
+        """Move its new errors and its workers' deaths into the timeline."""
+        errors = known.reports.error_log.for_timeline
+        self.timeline.add_errors(known.entry, errors)
+        errors.clear()
+
+    def _record_last_errors(self, known: KnownTopology) -> None:
+        """Give the timeline the final count of each error, because the error log ends with its run."""
+        self.record_errors(known)
+        totals = [error for error in known.reports.errors() if not (error.is_fatal or is_notice(error))]
+        self.timeline.add_errors(known.entry, totals)
 
     # Scheduling.
 
@@ -253,6 +268,7 @@ class KnownTopologies:
                 self.registry.stop_avoiding(entry.name)
         self.by_id[entry.topology_id] = known
         self._update_memory(None, entry)
+        self.timeline.add_start(entry, instead_of)
         return known
 
     def write(self, old: TopologyEntry, new: TopologyEntry | None, *also: Change) -> None:
@@ -260,6 +276,7 @@ class KnownTopologies:
         # This raises if another Nimbus leads by now, so only one of them can decide.
         self.store.write(self.epoch, [*changes(old, new), *also])
         self._update_memory(old, new)
+        self.timeline.add_change(old, new)
         if new is None:
             self.registry.stop_avoiding(old.name)
 
@@ -281,7 +298,7 @@ class KnownTopologies:
                 self.to_notify |= before.supervisors
         if new is None:
             assert old is not None
-            del self.by_id[old.topology_id]
+            self._record_last_errors(self.by_id.pop(old.topology_id))
             self.savepoints.forget(old.topology_id)
             self.registry.changed = True
             return

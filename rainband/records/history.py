@@ -26,6 +26,22 @@ class ComponentPoint(Record, frozen=True):
     """The 99th percentile of its latency."""
 
 
+class WorkersPoint(Record, frozen=True):
+    """The memory and CPU of a topology's workers at the end of a `HistoryPoint`.
+
+    Where several points were merged into one, memory is the highest of theirs, and CPU is their mean.
+    """
+
+    rss_bytes: int = 0
+    """The resident memory of all workers."""
+    rss_bytes_max: int = 0
+    """The resident memory of the largest worker."""
+    cpu: float = 0.0
+    """The number of cores that all workers use."""
+    cpu_max: float = 0.0
+    """The number of cores that the busiest worker uses."""
+
+
 class HistoryPoint(Record, frozen=True):
     """The metrics of a topology during one period of its history. Counts cover only that period.
 
@@ -62,6 +78,8 @@ class HistoryPoint(Record, frozen=True):
     """Rows that arrived too late."""
     deployed_at: float | None = None
     """When a new version was submitted, if that happened in this period."""
+    workers: WorkersPoint | None = None
+    """The memory and CPU of its workers, if known."""
 
 
 class History(Record, frozen=True, tag="history"):

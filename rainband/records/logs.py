@@ -49,20 +49,28 @@ class GetLogs(Record, frozen=True, tag="get_logs"):
 
 
 class FoundLogs(Record, frozen=True, tag="found_logs"):
-    """From a supervisor: the entries that it has found. `truncated`: there are more."""
+    """From a supervisor: the entries that it has found. `truncated`: there are more.
+
+    `run` is the topology id that it has searched, if any. It also has logs of the `earlier_runs`.
+    """
 
     query: LogQuery
     supervisor: str
     entries: tuple[LogEntry, ...] = ()
     truncated: bool = False
+    run: str = ""
+    earlier_runs: tuple[str, ...] = ()
 
 
 class Logs(Record, frozen=True, tag="logs"):
     """The entries found so far, in order of time. `truncated`: there are older ones that match, too.
 
-    `silent` names the supervisors that have not answered yet.
+    `silent` names the supervisors that have not answered yet. `run` is the topology id that the entries belong to, and
+    `earlier_runs` are the ids of the runs before it that still have logs, oldest first.
     """
 
     lines: tuple[LogEntry, ...] = ()
     truncated: bool = False
     silent: tuple[str, ...] = ()
+    run: str = ""
+    earlier_runs: tuple[str, ...] = ()

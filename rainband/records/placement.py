@@ -55,6 +55,14 @@ class TopologyStatus(StrEnum):
     SAVING = "SAVING"
 
 
+class LogLevelOverride(Record, frozen=True):
+    """A level that `loglevel` has set `until` a wall time. `token` is that of the order."""
+
+    token: str
+    level: str
+    until: float
+
+
 class Assignment(Record, frozen=True):
     """All placements of one topology. `version` grows with every change. `hosts` has the address of each supervisor.
 
@@ -86,6 +94,7 @@ class Assignment(Record, frozen=True):
     gap_mark: str = ""  # a file that workers store before they act on a checkpoint: see Nimbus's `manifests.py`
     is_own_savepoint: bool = False  # `checkpoint` was made of one of this run's, whose folder must therefore exist
     no_reuse_until: float = 0.0  # until this wall time, generations start in new processes: see the worker's `reuse.py`
+    log_levels: dict[str, LogLevelOverride] = {}  # by logger, for the workers that start after `loglevel`
 
     @property
     def is_in_transition(self) -> bool:

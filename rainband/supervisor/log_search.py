@@ -14,7 +14,7 @@ from pathlib import Path
 import msgspec
 
 from rainband.errors import RainbandError
-from rainband.host.directories import submission_order
+from rainband.host.directories import newest_run, runs_before
 from rainband.logs.lines import STREAMS, LogLine, parsed
 from rainband.records.logs import LINES_MAX, FoundLogs, LogEntry, LogQuery
 from rainband.records.requests import Request, Response
@@ -52,22 +52,35 @@ class LogSearch:
             query = self._queries.get()
             entries = find_entries(self._logs, self._host, query)
             wanted = max(1, min(query.lines, LINES_MAX))
-            found = FoundLogs(query, self._supervisor, tuple(entries[-wanted:]), len(entries) > wanted)
+            runs = list_runs(self._logs)
+            run = newest_run(runs, query.name)
+            found = FoundLogs(
+                query=query,
+                supervisor=self._supervisor,
+                entries=tuple(entries[-wanted:]),
+                truncated=len(entries) > wanted,
+                run=run,
+                earlier_runs=tuple(runs_before(runs, run or query.name)),
+            )
             try:
                 self._call(found)
             except RainbandError as error:
                 log.warning("cannot send Nimbus the logs that it asked for: %s", error)
 
 
+def list_runs(logs: Path) -> list[str]:
+    """Return the ids of all topologies that have logs here."""
+    return [path.name for path in logs.iterdir() if path.is_dir()]
+
+
 def find_entries(logs: Path, host: str, query: LogQuery) -> list[LogEntry]:
     """The newest entries that match the query, oldest first, with one more than requested if there are more."""
-    runs = [path for path in logs.iterdir() if path.is_dir() and submission_order(path.name, query.name) is not None]
-    if not runs:
+    run = newest_run(list_runs(logs), query.name)
+    if not run:
         return []
-    newest = max(runs, key=lambda path: submission_order(path.name, query.name) or (0, 0))
     wanted = max(1, min(query.lines, LINES_MAX)) + 1
     entries: list[LogEntry] = []
-    for path in sorted(newest.glob("worker-*.log")):
+    for path in sorted((logs / run).glob("worker-*.log")):
         port = int(path.stem.removeprefix("worker-"))
         if query.places and f"{host}:{port}" not in query.places:
             continue

@@ -9,6 +9,7 @@ from typing import Any
 from rainband.client.previews import review_rollback
 from rainband.client.savepoints import Adjustments
 from rainband.records.deploys import Version
+from rainband.records.events import Events
 from rainband.records.history import History
 from rainband.records.letters import Discarded, Replayed, StoredLetters
 from rainband.records.logs import Logs
@@ -35,6 +36,7 @@ from rainband.ui.questions import (
     RollbackTrial,
     Since,
     StormQuery,
+    WantedEvents,
     WantedLetters,
     WantedLogs,
     WantedTuples,
@@ -186,10 +188,17 @@ ENDPOINTS = (
         Since,
     ),
     Endpoint(
+        f"{NAMED}/events",
+        "Its timeline, oldest first, even after it has ended",
+        Events,
+        lambda view, asked: Events(view.running(asked.name).events(asked.given.seconds, asked.given.limit)),
+        WantedEvents,
+    ),
+    Endpoint(
         f"{NAMED}/errors",
-        "Its errors: the newest one of each cause",
+        "Its errors: the newest one of each cause, and those of earlier versions",
         Errors,
-        lambda view, asked: Errors(view.running(asked.name).errors(asked.given.component)),
+        lambda view, asked: view.errors(asked.name, asked.given.component),
         OfComponent,
     ),
     Endpoint(

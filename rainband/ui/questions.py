@@ -29,14 +29,25 @@ class Since(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     seconds: Seconds = 3600.0
 
 
+class WantedEvents(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The newest `limit` events of the last `seconds`. By default, all that are kept."""
+
+    seconds: Annotated[float, msgspec.Meta(ge=0)] | None = None
+    limit: Annotated[int, msgspec.Meta(ge=0, le=100_000)] | None = None
+
+
 class WantedLogs(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The newest `lines` entries that contain `grep`, of one component or task, and of at least this `level`."""
+    """The newest `lines` entries that contain `grep`, of one component or task, and of at least this `level`.
+
+    `run` selects one of the answer's `earlier_runs` in place of the newest.
+    """
 
     component: str = ""
     task: Annotated[int, msgspec.Meta(ge=0)] = 0
     level: Literal["", "DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL"] = ""
     grep: Annotated[str, msgspec.Meta(max_length=1000)] = ""
     lines: Annotated[int, msgspec.Meta(ge=1, le=LINES_MAX)] = 200
+    run: Annotated[str, msgspec.Meta(max_length=1000)] = ""
 
 
 class WantedTuples(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

@@ -46,6 +46,9 @@ class Heartbeats:
         check_cluster(beat, self._topologies.store.cluster_id, self._topologies.epoch)
         if restarted := self._registry.hear(beat, now):
             self._topologies.news.joined(beat)
+            if beat.is_cold_start:
+                for known in self._topologies.on(beat.supervisor):
+                    self._topologies.timeline.add_restarted_host(known.entry, beat.supervisor)
             # Do this before its workers are heard, whose reports belong to the old version.
             self._replace_forgotten_workers(beat, wall)
         self._check_known_assignments(beat)

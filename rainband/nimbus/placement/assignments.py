@@ -71,6 +71,7 @@ def with_schedule(
         gap_mark=mark_of(entry),
         is_own_savepoint=is_own_savepoint(entry, checkpoint),
         no_reuse_until=0.0 if old is None else old.no_reuse_until,
+        log_levels=row.log_levels,
     )
     if entry.plan.has_state:
         # If any executor moves, all workers restart from the checkpoint, because its state belongs to one moment.
@@ -131,7 +132,7 @@ def with_new_status(entry: TopologyEntry, epoch: int) -> TopologyEntry:
     old, row = entry.assignment, entry.row
     if old is None or (old.status, old.resume) == (row.status, row.resume):
         return entry
-    return replace(entry, assignment=newer(old, epoch, status=row.status, resume=row.resume))
+    return replace(entry, assignment=newer(old, epoch, status=row.status, resume=row.resume, log_levels=row.log_levels))
 
 
 def is_own_savepoint(entry: TopologyEntry, start: Checkpoint | None) -> bool:

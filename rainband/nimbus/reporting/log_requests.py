@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
+from rainband.host.directories import newest_run, runs_before
 from rainband.records.logs import LINES_MAX, FoundLogs, LogQuery, Logs
 
 KEPT_S = 10.0
@@ -42,11 +43,20 @@ class LogRequests:
                 del self._requests[next(iter(self._requests))]
             request = self._requests[query] = LogRequest(now, frozenset(supervisors))
             self._to_ask.append((query, request.asked))
-        answers = request.found.values()
+        runs = {run for answer in request.found.values() for run in (answer.run, *answer.earlier_runs)}
+        newest = newest_run(runs, query.name)
+        # A host that the topology has left has searched an earlier run.
+        answers = [answer for answer in request.found.values() if answer.run in ("", newest)]
         entries = sorted([entry for answer in answers for entry in answer.entries], key=lambda entry: entry.at)
         wanted = max(1, min(query.lines, LINES_MAX))
         truncated = len(entries) > wanted or any(answer.truncated for answer in answers)
-        return Logs(tuple(entries[-wanted:]), truncated, tuple(sorted(request.asked - request.found.keys())))
+        return Logs(
+            lines=tuple(entries[-wanted:]),
+            truncated=truncated,
+            silent=tuple(sorted(request.asked - request.found.keys())),
+            run=newest,
+            earlier_runs=tuple(runs_before(runs, newest)),
+        )
 
     def hear(self, found: FoundLogs) -> None:
         """Add the answer of a supervisor, or ignore it if there was no such query."""

@@ -26,7 +26,6 @@ from rainband.nimbus.reporting.plan_traits import terms_of
 from rainband.nimbus.topologies import KnownTopologies, KnownTopology
 from rainband.nimbus.workers.questions import WorkerQuestions
 from rainband.records.checkpoints import CheckpointStatistics, CheckpointSummary
-from rainband.records.questions import Answers, GetAnswers
 from rainband.records.requests import (
     Checkpoints,
     Done,
@@ -77,7 +76,6 @@ class Queries:
             GetStatistics: self._statistics,
             GetAllStatistics: self._all_statistics,
             GetErrors: self._errors,
-            GetAnswers: self._ask_workers,
             GetStates: self._ask_for_states,
             PassStates: self._hear_states,
             GetCheckpoints: self._get_checkpoints,
@@ -164,11 +162,6 @@ class Queries:
         known = self._topologies.find(request.name)
         views.check_component(known.entry, request.component)
         return Errors(known.statistics.errors(known.entry.row, request.component))
-
-    def _ask_workers(self, request: GetAnswers, now: float, wall: float) -> Response:
-        entry = self._topologies.find(request.name).entry
-        asked = self._worker_questions.ask(entry.topology_id, request.question, entry.supervisors, now, request.repeat)
-        return Answers(asked)
 
     def _ask_for_states(self, request: GetStates, now: float, wall: float) -> Response:
         """Done means that workers are asked, so the caller must hold the request until its query is finished."""

@@ -48,7 +48,7 @@ class TopologyStatistics:
     def continue_rescaled(self, earlier: TopologyStatistics, old: Plan, new: Plan) -> None:
         """Take over the totals of a predecessor with other numbers of tasks."""
         reports = self.reports
-        reports.error_log.add(earlier.reports.errors())
+        reports.error_log.inherit(earlier.reports.errors())
         tasks = renumbered(earlier._totals().values(), old, new)
         reports.retired_totals = RetiredTotals(SavedTotals(tasks, earlier._streams(), tuple(earlier._edges())))
         seeking = {old.component_of.get(task) for task in earlier.reports.seeking}

@@ -48,6 +48,10 @@ class WorkerQuestions:
         answers, known.answers = known.answers, []
         return tuple(answers)
 
+    def is_open(self, token: str) -> bool:
+        """Whether this question was asked before, so that its client only fetches the answers."""
+        return token in self._open
+
     def hear(self, topology_id: str, answers: Iterable[WorkerAnswer]) -> None:
         """Add answers of workers. Ignore those without an open question."""
         for answer in answers:

@@ -3,28 +3,56 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Mapping
+from dataclasses import dataclass
 
+from rainband.records.placement import LogLevelOverride
 from rainband.records.questions import CurrentLogLevel, SetLogLevel
 
 
+@dataclass(slots=True)
+class ChangedLogger:
+    """A logger that has `level` in place of its `usual` one, `until` a monotonic time."""
+
+    level: int
+    usual: int
+    until: float
+
+
 class LogLevels:
-    """`usual` has the original level of each changed logger, and when to restore it."""
+    """The changed loggers by name. The name of the root is ''."""
 
     def __init__(self) -> None:
-        self.usual: dict[str, tuple[int, float]] = {}
+        self._changed: dict[str, ChangedLogger] = {}
+        self._applied_tokens: set[str] = set()
 
     def set(self, order: SetLogLevel, now: float) -> CurrentLogLevel:
-        """Change the level of a logger, or of the root for ''. An order for 0 seconds restores the original level."""
-        logger = logging.getLogger(order.logger)
-        own, _ = self.usual.get(order.logger, (logger.level, 0.0))
-        self.usual[order.logger] = own, now + order.for_s
-        if order.for_s > 0:
-            logger.setLevel(order.level)
-        self.restore_due(now)
-        return CurrentLogLevel(order.token, logging.getLevelName(logger.level))
+        """Change the level of a logger. An order for 0 seconds restores the original level."""
+        self._apply(order.token, order.logger, order.level, now + order.for_s)
+        self.enforce(now)
+        return CurrentLogLevel(order.token, logging.getLevelName(logging.getLogger(order.logger).level))
 
-    def restore_due(self, now: float) -> None:
-        """Restore the original levels of the loggers whose time is over."""
-        for name in [name for name, (_, until) in self.usual.items() if now >= until]:
-            own, _ = self.usual.pop(name)
-            logging.getLogger(name).setLevel(own)
+    def follow(self, overrides: Mapping[str, LogLevelOverride], now: float, wall: float) -> None:
+        """Apply the orders in an assignment that this process has missed, for the rest of their time."""
+        for name, override in overrides.items():
+            if override.token not in self._applied_tokens:
+                self._apply(override.token, name, override.level, now + override.until - wall)
+        self.enforce(now)
+
+    def enforce(self, now: float) -> None:
+        """Restore the loggers whose time is over, and keep the others at their level."""
+        for name, changed in list(self._changed.items()):
+            logger = logging.getLogger(name)
+            if logger.level != changed.level:  # user code has set it since, as it does on import after a restart
+                changed.usual = logger.level
+                logger.setLevel(changed.level)
+            if now >= changed.until:
+                logger.setLevel(changed.usual)
+                del self._changed[name]
+
+    def _apply(self, token: str, name: str, level: str, until: float) -> None:
+        logger = logging.getLogger(name)
+        usual = self._changed[name].usual if name in self._changed else logger.level
+        logger.setLevel(level)
+        self._changed[name] = ChangedLogger(logger.level, usual, until)
+        self._applied_tokens.add(token)

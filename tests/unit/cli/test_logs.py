@@ -38,6 +38,14 @@ def test_shows_the_newest_run_and_names_the_older_ones(tmp_path: Path, capsys: p
     assert capsys.readouterr() == ("wc-7-50/worker-6700: killed\n", "")
 
 
+def test_a_run_that_is_chosen_by_its_id_names_those_before_it(tmp_path, capsys):
+    for run_id in *[f"wc-{number}-50" for number in range(1, 8)], "wc-extra-1-50":
+        write(tmp_path / "logs" / run_id / "worker-6700.log", "line\n")
+    assert run(["logs", "wc-6-50", "--state", str(tmp_path)]) == 0
+    older = "wc-3-50, wc-4-50, wc-5-50, and 2 before those"
+    assert capsys.readouterr().err == f"showing wc-6-50; there are older runs: {older}\n"
+
+
 def test_tail_reads_complete_lines_only_once(tmp_path: Path) -> None:
     path = write(tmp_path / "t/worker-1.log", "one\ntwo\nthr")
     tail = Tail(path)

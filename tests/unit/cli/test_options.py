@@ -51,7 +51,9 @@ def test_a_client_tries_for_as_long_as_the_setting_says(monkeypatch: pytest.Monk
         assert connect(("127.0.0.1:1",))._rpc.timeout_s == 0.25
 
 
-CLUSTER = ["list", "monitor", "errors", "stacks", "activate", "deactivate", "rebalance", "kill", "chaos kill-worker"]
+CLUSTER = [
+    "list", "monitor", "errors", "events", "stacks", "activate", "deactivate", "rebalance", "kill", "chaos kill-worker",
+]  # fmt: skip
 
 
 @pytest.mark.parametrize("command", CLUSTER)

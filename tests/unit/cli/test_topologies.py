@@ -174,6 +174,9 @@ class Crashing:
     def errors(self, component: str | None = None) -> tuple[ErrorRecord, ...]:
         return (self.error,)
 
+    def earlier_errors(self, component=None):
+        return ()
+
 
 def test_a_worker_that_keeps_ending_by_itself_is_named_by_its_address(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]

@@ -173,7 +173,7 @@ def test_another_site_changes_nothing(page: PageServer) -> None:
 @pytest.mark.slow
 def test_errors_graph_settings_and_stacks_are_answered(page: PageServer) -> None:
     named = "/api/topologies/words"
-    assert ask(page, f"{named}/errors?component=count") == (200, {"errors": []})
+    assert ask(page, f"{named}/errors?component=count") == (200, {"errors": [], "earlier": []})
     assert ask(page, f"{named}/history?hours=1")[0] == 400
     assert [edge["grouping"] for edge in ask(page, f"{named}/graph")[1]["edges"]] == ["shuffle"]
     assert ask(page, f"{named}/configuration")[1]["settings"]

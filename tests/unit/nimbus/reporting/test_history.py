@@ -7,14 +7,24 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from kit.clusters import beat
 from rainband.cluster.history_store import POINTS_MAX, HistoryStore
 from rainband.metrics.histogram import bucket_of
+from rainband.metrics.history import joined, totals
 from rainband.nimbus.reporting.history import HistoryRecorder
-from rainband.records.heartbeats import ErrorRecord
-from rainband.records.history import ComponentPoint, HistoryPoint
+from rainband.records.heartbeats import ErrorRecord, WorkerState
+from rainband.records.history import ComponentPoint, HistoryPoint, WorkersPoint
 from rainband.records.placement import TopologyStatus
 from rainband.records.requests import Failure, GetErrors, GetHistory, GetStatistics, ListTopologies, Request, Response
-from rainband.records.statistics import ComponentStatistics, Errors, Latency, Statistics, Topologies, TopologySummary
+from rainband.records.statistics import (
+    ComponentStatistics,
+    Errors,
+    Latency,
+    Statistics,
+    Topologies,
+    TopologySummary,
+    WorkerLoad,
+)
 
 DAY = 1_700_000_000.0
 
@@ -153,3 +163,16 @@ def test_a_disk_that_fails_costs_the_history_and_nothing_else(tmp_path: Path) ->
     store.append("a", HistoryPoint(DAY))
     assert store.read("a", 0.0) == []
     assert "cannot store the history" in store.trouble
+
+
+def test_points_have_the_memory_and_cpu_of_live_workers_and_keep_a_peak_when_they_are_merged():
+    workers = (
+        beat("a-1", 6700, rss_bytes=100),
+        beat("a-1", 6701, rss_bytes=300),
+        beat("a-1", 6702, rss_bytes=900, state=WorkerState.CRASHED),
+    )
+    loads = WorkerLoad("h", 6700, cpu=0.5), WorkerLoad("h", 6701, cpu=0.25)
+    point = totals(Statistics("a", workers=workers, worker_loads=loads), DAY)
+    assert point.workers == WorkersPoint(rss_bytes=400, rss_bytes_max=300, cpu=0.75, cpu_max=0.5)
+    unmeasured, idle = HistoryPoint(DAY - 10), HistoryPoint(DAY + 10, workers=WorkersPoint(50, 50, 0.25, 0.25))
+    assert joined([unmeasured, point, idle]).workers == WorkersPoint(400, 300, 0.5, 0.375)

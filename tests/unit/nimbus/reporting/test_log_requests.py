@@ -25,6 +25,17 @@ def test_supervisors_are_asked_once_and_their_answers_are_put_in_order() -> None
     assert requests.take() == []
 
 
+def test_a_host_that_the_topology_has_left_adds_its_runs_but_not_its_lines():
+    requests = LogRequests()
+    requests.ask(QUERY, "abc", 0.0)
+    requests.hear(FoundLogs(QUERY, "a", (entry(1.0, "a"),), run="wc-9-20", earlier_runs=("wc-1-10",)))
+    requests.hear(FoundLogs(QUERY, "b", (entry(2.0, "b"),), run="wc-10-20"))
+    requests.hear(FoundLogs(QUERY, "c", (entry(3.0, "c"),)))  # of a release that does not name its run
+    logs = requests.ask(QUERY, "abc", 1.0)
+    assert [line.host for line in logs.lines] == ["b", "c"]
+    assert (logs.run, logs.earlier_runs) == ("wc-10-20", ("wc-1-10", "wc-9-20"))
+
+
 def test_an_old_answer_is_asked_for_anew_and_one_that_nobody_wants_is_dropped() -> None:
     requests = LogRequests()
     requests.ask(QUERY, ["a"], 0.0)

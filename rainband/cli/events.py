@@ -1,0 +1,56 @@
+"""`rainband events`: the timeline of a topology name."""
+
+from __future__ import annotations
+
+import textwrap
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING
+
+import click
+
+from rainband.cli import options
+from rainband.cli.output import parse_duration, print_json, print_text
+
+if TYPE_CHECKING:
+    from rainband.client.client import Client
+    from rainband.records.events import Event
+
+
+@click.command("events")
+@click.argument("name")
+@click.option("--since", metavar="TIME", help="Show only recent events, such as those of the last 12h.")
+@options.cluster_options
+@options.json_option
+@options.verbose("Show tracebacks and the ids of runs, too.")
+def events_command(name: str, since: str | None, client: Client, as_json: bool, verbose: bool) -> None:
+    """Show what has happened to topology NAME, oldest first.
+
+    It lists deploys, rollbacks, rescalings, pauses, workers' deaths, lost hosts, and the first occurrence of each error
+    in each version. Events are kept for up to 30 days, even after a kill.
+    """
+    events = client.topology(name, must_exist=False).events(None if since is None else parse_duration(since))
+    if as_json:
+        for event in events:
+            print_json(event)
+        return
+    for event in events:
+        run = f" ({event.topology_id})" if verbose else ""
+        print_text(f"{local_time(event.at)} version {event.version}{run}: {describe_event(event)}")
+        if verbose and event.error is not None:
+            details = [f"on {event.error.tuple}" if event.error.tuple else "", event.error.traceback.rstrip()]
+            for detail in filter(None, details):
+                print_text(textwrap.indent(detail, "    "))
+    if not events:
+        print_text(f"no events for {name}{' in that period' if since else ''}")
+
+
+def describe_event(event: Event) -> str:
+    """Return the text of an event, with the size of a crash loop."""
+    if event.count == 1:
+        return event.text
+    workers = f" on {len(event.workers)} workers" if len(event.workers) > 1 else ""
+    return f"{event.text} ({event.count:,} times{workers} until {local_time(event.last_at)})"
+
+
+def local_time(at: float) -> str:
+    return datetime.fromtimestamp(at, UTC).astimezone().isoformat(" ", "seconds")
