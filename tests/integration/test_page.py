@@ -74,6 +74,8 @@ def test_each_page_shows_live_data_on_any_screen_in_both_colours(address: str, b
         ("#/topology/shop/", "there is no page 13"),
         ("#/topology/shop/", "orders → parse → sessions → report"),
         ("#/topology/shop/fraud-score", "bot-17"),
+        ("#/topology/shop/", "Worker memory"),
+        ("#/events/shop/", "New error in prices: LookupError"),
         ("#/settings/shop/", "topology.workers"),
         ("#/stacks/shop/", "Thread MainThread"),
         ("#/logs/shop/prices", "LookupError: there is no page 13"),
@@ -85,6 +87,16 @@ def test_each_page_shows_live_data_on_any_screen_in_both_colours(address: str, b
             browser.until_text(expected)
             wider = browser.run("document.documentElement.scrollWidth - innerWidth")
             assert wider <= 0, f"{path} is {wider} pixels too wide for {width}"
+
+
+def test_every_tab_shows_the_health(address, browser):
+    browser.open(f"{address}#/topology/shop/")
+    for tab in "events", "letters", "logs", "stacks", "versions", "settings":
+        browser.run(f"location.hash = '#/{tab}/shop/'")
+        is_open = f"document.querySelector('.tabs [aria-current]')?.hash === '#/{tab}/shop/'"
+        browser.until_true(f"{is_open} && !!document.querySelector('.title .verdict')")
+    browser.until_text("topology.workers")
+    assert "topology.exclusive" not in browser.text()
 
 
 def test_the_tuples_of_a_component_are_shown(address: str, browser: Browser) -> None:
@@ -234,6 +246,7 @@ def test_an_error_that_began_with_a_deploy_links_to_the_rollback(address, browse
     browser.open(f"{address}#/topology/mistaken/")
     browser.until_text("began with the last deploy: ValueError")
     browser.until_text("with its state")
+    browser.until_true("!!document.querySelector('.chart .mark.fault[title*=ValueError]')")
     browser.run("document.querySelector('.rollback').click()")
     browser.until_true("document.querySelector('dialog h2')?.innerText.startsWith('Roll back to version')")
     browser.until_true("!!document.querySelector('[name=withState]:checked:enabled')")  # the job has a window

@@ -3,9 +3,9 @@
 import { h } from "./dom.js";
 import { call } from "./flows.js";
 import { Handover, review } from "./handover.js";
-import { cureOf, verdict } from "./health.js";
+import { cureOf } from "./health.js";
 import { ask, poll, Stream } from "./live.js";
-import { isFinished, linkOf, problem, status, words } from "./words.js";
+import { isFinished, linkOf, problem, status, verdict, words } from "./words.js";
 
 const OWNS = "option.owns_table";
 

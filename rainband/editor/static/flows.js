@@ -1,9 +1,8 @@
 // The flows in the folder, a new one, and those to start from.
 
 import { h } from "./dom.js";
-import { verdict } from "./health.js";
 import { poll, tell } from "./live.js";
-import { problem } from "./words.js";
+import { problem, verdict } from "./words.js";
 
 export const call = (route, body = {}) => tell(`/api/flows/${route}`, body);
 

@@ -1,7 +1,9 @@
 // Selects the page, and shows the menu and the button for dark colours.
 
+import { watchHealth } from "./badge.js";
 import { ClusterPage } from "./cluster.js";
 import { h, render } from "./dom.js";
+import { EventsPage } from "./events.js";
 import { PAGES } from "./extension.js";
 import { LettersPage } from "./letters.js";
 import { LogsPage } from "./logs.js";
@@ -13,7 +15,7 @@ import { TopologyPage } from "./topology.js";
 import { VersionsPage } from "./versions.js";
 
 const MENU = [["#/", "Topologies"], ["#/cluster", "Cluster"], ...Object.entries(PAGES).map(([kind, { title }]) => [`#/${kind}`, title])];
-const OF_TOPOLOGY = { topology: TopologyPage, letters: LettersPage, logs: LogsPage, stacks: StacksPage, settings: SettingsPage, versions: VersionsPage };
+const OF_TOPOLOGY = { topology: TopologyPage, events: EventsPage, letters: LettersPage, logs: LogsPage, stacks: StacksPage, settings: SettingsPage, versions: VersionsPage };
 let page = null;
 let drawn = false;
 let entered = true; // false until the heading of a new page has the focus, so that screen readers announce it
@@ -56,7 +58,9 @@ function open() {
     if (page) page.isOutdated = true; // it may have been refused
     return location.replace(`#/${Object.keys(PAGES)[0] ?? ""}`);
   }
-  const wanted = { type: PAGES[kind]?.typeOf(rest[0]) || (rest[0] && OF_TOPOLOGY[kind]) || (kind === "cluster" ? ClusterPage : TopologiesPage), name: rest[0], part: rest[1] };
+  const wanted = { type: PAGES[kind]?.typeOf(rest[0]) || (rest[0] && OF_TOPOLOGY[kind]) || (kind === "cluster" ? ClusterPage : TopologiesPage), name: rest[0], part: rest[1], run: rest[2] };
+  const isTab = wanted.type === OF_TOPOLOGY[kind] && wanted.type !== TopologyPage; // that page has a stream of its own
+  watchHealth(isTab ? wanted.name : null, draw);
   if (page instanceof wanted.type && page.name === wanted.name && !page.isOutdated) {
     page.part = wanted.part;
   } else {

@@ -8,21 +8,20 @@ const HEIGHT = 84;
 const GROWTH = 1.04; // of the buckets of a histogram, as in rainband/metrics/histogram.py
 const UNMEASURED = -529; // the bucket of 0
 const ROWS = 18;
-const LABEL = 0.25; // of the width, which the label of a deploy may need
-const SAME_DEPLOY_S = 1.5; // the history and the live stream both know it, but by different clocks
+const LABEL = 0.22; // of the width, which the label of a mark may need
 
 /**
  * `lines` are [{name, of: point => value, kind}], on a linear scale from zero, or with `log` on a logarithmic one.
  * With `heat`, the histograms of the points are drawn behind them. Darker cells stand for more rows.
+ * `marks` are events, as [{at, until, label, title, isFault}].
  */
-export function chart({ title, points, lines, unit, log = false, heat = false, seconds = 300 }) {
+export function chart({ title, points, lines, unit, log = false, heat = false, seconds = 300, marks = [] }) {
   const end = points.at(-1)?.at ?? 0;
   const seen = points.filter((point) => end - point.at <= seconds);
   const span = Math.max(20, end - (seen[0]?.at ?? end));
   const values = seen.flatMap((point) => lines.map((line) => line.of(point) ?? 0)).filter((value) => value > 0);
   const ticks = log ? powerTicks(values) : evenTicks(values);
   const [least, most] = [ticks[0], ticks.at(-1)];
-  const deploys = deploysOf(seen, end, span);
   const scale = {
     log,
     across: (at) => 1 - (end - at) / span,
@@ -37,23 +36,33 @@ export function chart({ title, points, lines, unit, log = false, heat = false, s
       heat && h("canvas", { "aria-hidden": "true", paint: (canvas) => paintHeat(canvas, seen, scale) }),
       h("svg", { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: "none", "aria-hidden": "true" },
         lines.map((line) => h("path", { class: line.kind, d: pathOf(seen, line.of, scale) }))),
-      deploys.map(({ at, count }) => h("div", { class: "deploy", style: { left: percent(scale.across(at)) }, title: `Deployed at ${clock(at)}` },
-        count > 0 && h("small", null, count > 1 ? `${count} deploys` : "deploy")))),
+      grouped(marks, end, span).map((group) => group.map((mark, index) => markOf(mark, index === 0 && group, scale)))),
     h("div", { class: "axis" }, now && [1, 0.5, 0].map((part) => h("small", null, clock(end - part * span).slice(0, span > 900 ? 5 : 8)))));
 }
 
 const percent = (part) => `${(100 * part).toFixed(1)}%`;
 
-/** The deploys in the last `span` seconds. Those that are close share the label of the newest, which has their `count`. */
-function deploysOf(points, end, span) {
-  const times = points.map((point) => point.deployed_at).filter((at) => at && at >= end - span).sort((a, b) => b - a);
-  const deploys = times.filter((at, index) => !index || times[index - 1] - at > SAME_DEPLOY_S).map((at) => ({ at, count: 0 }));
-  let labelled = deploys[0];
-  for (const deploy of deploys) {
-    if (labelled.at - deploy.at > LABEL * span) labelled = deploy;
-    labelled.count += 1;
+/** The marks in the last `span` seconds. Those that are close form a group, led by a fault or else by the newest. */
+function grouped(marks, end, span) {
+  const groups = [];
+  for (const mark of marks.filter(({ at, until }) => until >= end - span && at <= end).toSorted((a, b) => b.isFault - a.isFault || b.until - a.until)) {
+    const group = groups.find(([leader]) => Math.abs(leader.until - mark.until) <= LABEL * span);
+    if (group) group.push(mark);
+    else groups.push([mark]);
   }
-  return deploys;
+  return groups;
+}
+
+/** A line, or a band for a crash loop. The first mark of a `group` carries its label. */
+function markOf({ at, until, title, isFault }, group, scale) {
+  const style = { left: percent(Math.max(0, scale.across(at))), right: percent(1 - Math.min(1, scale.across(until))) };
+  return h("div", { class: isFault ? "mark fault" : "mark", style, title }, group && labelOf(group));
+}
+
+function labelOf(group) {
+  const [{ label, isFault }] = group;
+  const title = group.toSorted((a, b) => a.at - b.at).map((mark) => mark.title).join("\n");
+  return h("small", { class: isFault && "fault", title }, group.length > 1 ? `${label} +${group.length - 1}` : label);
 }
 
 /** Zero, a round number above all values, and half of it. */

@@ -15,19 +15,20 @@ export function component(page, now) {
   const name = page.part;
   const one = now.components[name];
   const spout = one.kind === "spout";
-  const points = page.points().filter((point) => point.components[name]);
+  const period = { ...page.period(), points: page.points().filter((point) => point.components[name]) };
+  const earlierErrors = page.earlierErrors.filter((event) => event.error.component === name);
   const of = (field) => (point) => point.components[name][field];
   return h("section", { class: "component", "aria-label": `Component ${name}` },
     h("header", { key: name, class: "title", ref: (header) => header.scrollIntoView({ block: "nearest" }) }, h("h2", null, labelOf(now.labels, name)), h("span", { class: "facts" }, Object.hasOwn(now.labels, name) && `component ${name}, `, factsOf(one, page.plan?.components[name], delayStart(page.plan, name, now.labels))),
       page.spans(), h("a", { class: "button", href: `#/logs/${encodeURIComponent(page.name)}/${encodeURIComponent(name)}` }, "Logs"), h("a", { class: "button", href: page.link("") }, "Close")),
     page.actions.allowed && page.plan?.components[name]?.is_sink && held(page, name, now), siblings(page, now), factsOfState(one, now, page.link),
     h("div", { class: "charts" },
-      chart({ title: spout ? "Rows emitted" : "Tuples executed", points, seconds: page.span, unit: rate, lines: [{ name: "", kind: "first", of: of(spout ? "emitted" : "executed") }] }),
-      chart({ title: spout ? latencyTitle(now) : "Execute latency", points, seconds: page.span, unit: latency, log: true, lines: [
+      chart({ title: spout ? "Rows emitted" : "Tuples executed", ...period, unit: rate, lines: [{ name: "", kind: "first", of: of(spout ? "emitted" : "executed") }] }),
+      chart({ title: spout ? latencyTitle(now) : "Execute latency", ...period, unit: latency, log: true, lines: [
         { name: "p50", kind: "first", of: of("p50_s") }, { name: "p99", kind: "second", of: of("p99_s") }] }),
-      chart({ title: "Task utilization", points, seconds: page.span, unit: share, lines: [{ name: "busy", kind: "first", of: of("busy") }, { name: "blocked", kind: "waits", of: of("blocked") }] })),
+      chart({ title: "Task utilization", ...period, unit: share, lines: [{ name: "busy", kind: "first", of: of("busy") }, { name: "blocked", kind: "waits", of: of("blocked") }] })),
     streams(now, page), tasksOf(now, name, spout), own(one),
-    page.profile.view(name), errorList(page.errors.filter((error) => error.component === name), now.labels), page.actions.allowed && page.tap.view(name));
+    page.profile.view(name), errorList(page.errors.filter((error) => error.component === name), earlierErrors, now.labels), page.actions.allowed && page.tap.view(name));
 }
 
 /** A step of SQL may run as several components, of which the graph leads to one. */

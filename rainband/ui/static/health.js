@@ -4,10 +4,6 @@ import { h } from "./dom.js";
 import { count } from "./format.js";
 import { linkOf, sentence, words } from "./words.js";
 
-const SIGNS = { healthy: "✓", degraded: "!", failing: "✕" }; // so that it does not depend on colours
-
-export const verdict = ({ verdict: word }) => h("span", { class: `verdict ${word}` }, h("i", { "aria-hidden": "true" }, SIGNS[word]), word);
-
 /** The verdict of the worst finding about a component, or undefined. */
 export const verdictOf = (now, name) => now.health.findings.find((finding) => finding.component === name)?.verdict;
 

@@ -151,10 +151,9 @@ export class Stream {
   take(now) {
     this.heard = performance.now();
     this.problem = null;
-    const isNew = now.topology_id !== this.now?.topology_id;
     this.now = now;
     this.at = Date.now() / 1000;
-    this.points.push({ ...pointOf(now, this.at), deployed_at: isNew ? this.at - now.uptime_s : null });
+    this.points.push(pointOf(now, this.at));
     if (this.points.length > KEPT) this.points.shift();
     this.changed();
   }
@@ -182,7 +181,15 @@ function pointOf(now, at) {
     components[name] = { emitted: one.emitted_per_s, executed: one.executed_per_s, busy: one.busy, blocked: one.blocked, p50_s, p99_s };
   }
   const { emitted_per_s, acked_per_s, pending, lag, latency, latency_buckets } = now;
-  return { at, seconds: 0.5, components, emitted_per_s, acked_per_s, pending, queued: queuedIn(now), lag, p50_s: latency.p50_s, p99_s: latency.p99_s, buckets: latency_buckets };
+  return { at, seconds: 0.5, components, emitted_per_s, acked_per_s, pending, queued: queuedIn(now), lag, p50_s: latency.p50_s, p99_s: latency.p99_s, buckets: latency_buckets, workers: loadOf(now) };
+}
+
+/** The memory and CPU of the workers that are alive, as in a point of the history. */
+function loadOf({ workers, worker_loads }) {
+  const sizes = workers.filter((worker) => worker.state !== "CRASHED").map((worker) => worker.rss_bytes);
+  const cores = worker_loads.map((load) => load.cpu);
+  const sum = (values) => values.reduce((total, value) => total + value, 0);
+  return { rss_bytes: sum(sizes), rss_bytes_max: Math.max(0, ...sizes), cpu: sum(cores), cpu_max: Math.max(0, ...cores) };
 }
 
 /** Converts the counts of a point to rates, which the charts show. */
@@ -193,7 +200,7 @@ function pointOfPast(past) {
     const { busy, blocked, p50_s, p99_s } = one;
     components[name] = { emitted: one.emitted / seconds, executed: one.executed / seconds, busy, blocked, p50_s, p99_s };
   }
-  const { at, deployed_at, pending, lag, latency, latency_buckets } = past;
-  return { at, deployed_at, seconds, components, emitted_per_s: past.emitted / seconds, acked_per_s: past.acked / seconds, pending, queued: queuedIn(past), lag,
+  const { at, workers, pending, lag, latency, latency_buckets } = past;
+  return { at, workers, seconds, components, emitted_per_s: past.emitted / seconds, acked_per_s: past.acked / seconds, pending, queued: queuedIn(past), lag,
     p50_s: latency.p50_s, p99_s: latency.p99_s, buckets: latency_buckets };
 }

@@ -2,7 +2,7 @@
 
 import { Actions } from "./actions.js";
 import { h } from "./dom.js";
-import { clock } from "./format.js";
+import { byName, clock, dayAndClock } from "./format.js";
 import { ask, poll } from "./live.js";
 import { labelOf, problem, tabs } from "./words.js";
 
@@ -10,12 +10,13 @@ const LINES = 300;
 const PAUSE_MS = 300; // search after the user has stopped typing for this time
 
 export class LogsPage {
-  constructor({ name, part }, draw) {
+  constructor({ name, part, run }, draw) {
     this.name = name;
     this.title = `${name}: logs`;
     this.draw = draw;
     this.path = `/api/topologies/${encodeURIComponent(name)}`;
-    this.wanted = { component: part ?? "", level: "", grep: "" };
+    this.wanted = { component: part ?? "", level: "", grep: "", run: run ?? "" };
+    this.runs = new Set(run ? [run] : []);
     this.found = null;
     this.failed = null;
     this.components = part ? [part] : [];
@@ -32,7 +33,13 @@ export class LogsPage {
   look() {
     this.stop?.();
     const query = new URLSearchParams({ lines: LINES, ...Object.fromEntries(Object.entries(this.wanted).filter(([, value]) => value)) });
-    this.stop = poll(`${this.path}/logs?${query}`, 2, (found) => { this.found = found; this.failed = null; this.draw(); }, (error) => { this.failed = error; this.draw(); });
+    this.stop = poll(`${this.path}/logs?${query}`, 2, (found) => this.take(found), (error) => { this.failed = error; this.draw(); });
+  }
+
+  take(found) {
+    for (const run of found.earlier_runs) this.runs.add(run);
+    Object.assign(this, { found, failed: null });
+    this.draw();
   }
 
   want(field, value) {
@@ -47,13 +54,14 @@ export class LogsPage {
         h("label", null, "Search ", h("input", { type: "search", oninput: (event) => this.want("grep", event.target.value) })),
         this.choice("Component", "component", [["", "all"], ...this.components.map((name) => [name, labelOf(this.labels, name)])]),
         this.choice("Level", "level", [["", "all"], ["INFO", "info and above"], ["WARNING", "warnings and errors"], ["ERROR", "errors"]]),
+        this.runs.size > 0 && this.choice("Run", "run", [["", "latest"], ...[...this.runs].sort(byName).toReversed().map((run) => [run, describeRun(run)])]),
         this.actions.logLevel()),
       this.failed && problem(this.failed), this.found && this.lines());
   }
 
   choice(text, field, options) {
     const option = ([value, name]) => h("option", { key: value, value, selected: this.wanted[field] === value }, name);
-    return h("label", null, `${text} `, h("select", { onchange: (event) => this.want(field, event.target.value) }, options.map(option)));
+    return h("label", { key: field }, `${text} `, h("select", { onchange: (event) => this.want(field, event.target.value) }, options.map(option)));
   }
 
   lines() {
@@ -64,6 +72,9 @@ export class LogsPage {
       h("div", { class: "log", role: "log", tabindex: 0, paint: toEnd }, numbered(lines).map((entry) => line(entry, this.labels))));
   }
 }
+
+/** The id of a run, with the time of its submit, which is the last part of the id. */
+const describeRun = (run) => `${run} (${dayAndClock(Number(run.split("-").at(-1)))})`;
 
 /** The entries, with keys that do not change when others are added after them. */
 function numbered(lines) {

@@ -2,9 +2,8 @@
 
 import { h } from "./dom.js";
 import { duration, latency, number, rate } from "./format.js";
-import { verdict } from "./health.js";
 import { poll } from "./live.js";
-import { ackTerms, linkOf, problem, status, words } from "./words.js";
+import { ackTerms, linkOf, problem, status, verdict, words } from "./words.js";
 
 export class TopologiesPage {
   constructor(_, draw) {

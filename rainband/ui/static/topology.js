@@ -5,17 +5,18 @@ import { chart } from "./charts.js";
 import { component } from "./component.js";
 import { errorList, isRecent } from "./errors.js";
 import { h } from "./dom.js";
+import { pollMarks } from "./events.js";
 import { originOf } from "./extension.js";
 import { byName, bytes, count, duration, latency, number, rate, share } from "./format.js";
 import { graph } from "./graph.js";
-import { lettersOf, sentences, verdict, verdictOf } from "./health.js";
+import { lettersOf, sentences, verdictOf } from "./health.js";
 import { ask, poll, queuedIn, Stream } from "./live.js";
 import { Profile } from "./profile.js";
 import { checkpoints, timeAndState } from "./state.js";
 import { asSteps, SHARED, totalOut, withGroupings, without, withTables } from "./steps.js";
 import { Tap } from "./tap.js";
 import { Trace } from "./trace.js";
-import { ackTerms, bar, delayStart, labelOf, latencyTitle, linkOf, problem, status, table, tabs } from "./words.js";
+import { ackTerms, bar, delayStart, labelOf, latencyTitle, linkOf, problem, status, table, tabs, verdict } from "./words.js";
 
 const LIVE_S = 600;
 const SPANS = [["5 min", 300], ["1 hour", 3600], ["1 day", 86_400]];
@@ -40,13 +41,16 @@ export class TopologyPage {
     this.profile = new Profile(this.stream.path, draw);
     this.trace = new Trace(this.stream.path, draw);
     this.errors = [];
+    this.earlierErrors = [];
+    this.marks = [];
     this.checkpoints = [];
     this.plan = null;
     this.shown = "Steps";
     originOf(name).then((origin) => { this.origin = origin; draw(); }, () => {});
     // While errors come, their counts must keep up with the badges in the graph.
     const pause = () => (this.errors.some((error) => isRecent(error, 10)) ? 0.5 : 3);
-    this.stops = [poll(`${this.stream.path}/errors`, pause, (found) => { this.errors = found.errors; draw(); }, () => {})];
+    this.stops = [poll(`${this.stream.path}/errors`, pause, (found) => { this.errors = found.errors; this.earlierErrors = found.earlier; draw(); }, () => {}),
+      pollMarks(this.stream.path, (marks) => { this.marks = marks; draw(); })];
   }
 
   /** Asks for the graph of each version, which a deploy may change while the page is open. */
@@ -56,7 +60,7 @@ export class TopologyPage {
     const plan = await ask(`${this.stream.path}/graph`).catch(() => null);
     if (id !== this.followed) return;
     Object.assign(this, { plan, isPlanKnown: true });
-    if (keepsState(plan) && this.stops.length === 1) this.stops.push(poll(`${this.stream.path}/checkpoints`, 2, (found) => { this.checkpoints = found.checkpoints; this.draw(); }, () => {}));
+    if (keepsState(plan) && !this.stopCheckpoints) this.stopCheckpoints = poll(`${this.stream.path}/checkpoints`, 2, (found) => { this.checkpoints = found.checkpoints; this.draw(); }, () => {});
     this.draw();
   }
 
@@ -64,6 +68,7 @@ export class TopologyPage {
     this.followed = null;
     this.stream.close();
     for (const stop of this.stops) stop();
+    this.stopCheckpoints?.();
     this.tap.close();
     clearInterval(this.recall);
     this.room.disconnect();
@@ -109,6 +114,11 @@ export class TopologyPage {
     return this.span > LIVE_S ? this.past : this.stream.points;
   }
 
+  /** What all charts of the page have in common. */
+  period() {
+    return { points: this.points(), seconds: this.span, marks: this.marks };
+  }
+
   spans() {
     const button = ([name, seconds]) => h("button", { type: "button", "aria-pressed": String(this.span === seconds), onclick: () => this.show(seconds) }, name);
     return h("div", { class: "spans", role: "group", "aria-label": "Time range" }, SPANS.map(button));
@@ -136,17 +146,18 @@ export class TopologyPage {
   }
 
   whole(now) {
-    const points = this.points();
-    return h("div", null, errorList(this.errors, now.labels),
+    const period = this.period();
+    return h("div", null, errorList(this.errors, this.earlierErrors, now.labels),
       h("header", { class: "title" }, h("h3", null, "Over time"), this.spans()),
       h("section", { class: "charts", "aria-label": "Recent history" },
-        chart({ title: now.checkpoints ? "Rows read" : "Throughput", points, seconds: this.span, unit: rate, lines: [
+        chart({ title: now.checkpoints ? "Rows read" : "Throughput", ...period, unit: rate, lines: [
           { name: ackTerms(now).acked, kind: "first", of: (point) => point.acked_per_s }, { name: "emitted", kind: "second", of: (point) => point.emitted_per_s }] }),
-        chart({ title: latencyTitle(now), points, seconds: this.span, unit: latency, log: true, heat: true, lines: [
+        chart({ title: latencyTitle(now), ...period, unit: latency, log: true, heat: true, lines: [
           { name: "p50", kind: "first", of: (point) => point.p50_s }, { name: "p99", kind: "second", of: (point) => point.p99_s }] }),
-        chart({ title: "Backlog", points, seconds: this.span, unit: number, log: now.lag !== null, lines: [
+        chart({ title: "Backlog", ...period, unit: number, log: now.lag !== null, lines: [
           { name: ackTerms(now).pending, kind: "first", of: (point) => point.pending }, { name: "queued", kind: "waits", of: (point) => point.queued },
           ...(now.lag === null ? [] : [{ name: "source lag", kind: "second", of: (point) => point.lag }])] })),
+      workerCharts(now, period),
       this.sinks(now), this.components(now), timeAndState(now, inOrder(now), this.link), checkpoints(this.checkpoints), now.probe && probe(now.probe, now.labels), workers(now), this.trace.view(now, this.link));
   }
 
@@ -169,6 +180,16 @@ export class TopologyPage {
     });
     return table("Components", ["Component", ">Tasks", ">Rate in", ">Rate out", ">Total in", ">Total out", ">p50", ">p99", ">Queued", "Busiest task", "Blocked", ">Errors", ">Dead letters", ">Late"], rows);
   }
+}
+
+function workerCharts(now, period) {
+  const points = period.points.filter((point) => point.workers);
+  const lines = (total, highest, name) => (now.workers_wanted > 1
+    ? [{ name: "total", kind: "first", of: (point) => point.workers[total] }, { name, kind: "second", of: (point) => point.workers[highest] }]
+    : [{ name: "", kind: "first", of: (point) => point.workers[total] }]);
+  return h("section", { class: "charts", "aria-label": "Resources of the workers" },
+    chart({ title: "Worker memory", ...period, points, unit: bytes, lines: lines("rss_bytes", "rss_bytes_max", "largest") }),
+    chart({ title: "Worker CPU (100% is one core)", ...period, points, unit: share, lines: lines("cpu", "cpu_max", "busiest") }));
 }
 
 const busiest = (now, name) => now.tasks.reduce((most, task) => (task.component === name ? Math.max(most, task.busy) : most), 0);

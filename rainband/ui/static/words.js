@@ -1,5 +1,6 @@
 // Converts sentences of the server to elements. `names` in backticks are highlighted, and names of components become links.
 
+import { watchedStatistics } from "./badge.js";
 import { h } from "./dom.js";
 import { share } from "./format.js";
 
@@ -41,6 +42,10 @@ export function delayStart(plan, sink, labels) {
   return starts.size ? `when ${[...starts].join(" or ")}` : "–";
 }
 
+const SIGNS = { healthy: "✓", degraded: "!", failing: "✕" }; // so that it does not depend on colours
+
+export const verdict = ({ verdict: word }) => h("span", { class: `verdict ${word}` }, h("i", { "aria-hidden": "true" }, SIGNS[word]), word);
+
 /** The status of a topology, as a word and a colour. */
 export function status(topology) {
   const word = isFinished(topology) ? "finished" : topology.status.toLowerCase();
@@ -53,10 +58,12 @@ export const linkOf = (name, part = "") => `#/topology/${encodeURIComponent(name
 /** Errors of the command line start with a lower-case letter and have no full stop. A name such as shop.sql keeps its case. */
 export const sentence = (text) => (/^[\w-]*[._]\w/.test(text) ? text : text[0].toUpperCase() + text.slice(1)) + (/[.?!]$/.test(text) ? "" : ".");
 
-/** The pages of one topology. */
+/** The pages of one topology, after its health unless the page shows that itself. */
 export function tabs(name, current) {
   const link = (kind, text) => h("a", { href: `#/${kind}/${encodeURIComponent(name)}/`, "aria-current": kind === current && "page" }, text);
-  return h("nav", { class: "tabs", "aria-label": `Pages of ${name}` }, link("topology", "Live"), link("letters", "Dead letters"), link("logs", "Logs"), link("stacks", "Stacks"), link("settings", "Settings"), link("versions", "Versions"));
+  const now = watchedStatistics();
+  return [now && [verdict(now.health), status(now)], h("nav", { key: "tabs", class: "tabs", "aria-label": `Pages of ${name}` },
+    link("topology", "Live"), link("events", "Events"), link("letters", "Dead letters"), link("logs", "Logs"), link("stacks", "Stacks"), link("settings", "Settings"), link("versions", "Versions"))];
 }
 
 export function problem(error, more) {

@@ -1,0 +1,59 @@
+// The timeline of a topology name: as a page, and as marks for the charts.
+
+import { h } from "./dom.js";
+import { usersFirst } from "./errors.js";
+import { dayAndClock, number } from "./format.js";
+import { poll } from "./live.js";
+import { problem, sentence, tabs } from "./words.js";
+
+const SHOWN = 300;
+const MARKED = 100;
+const LABELS = {
+  submitted: "submit", deployed: "deploy", rolled_back: "rollback", rescaled: "rescale", moved: "move", paused: "pause", resumed: "resume",
+  failed: "failure", killed: "kill", worker_died: "crash", host_lost: "host lost", host_restarted: "host restart", error: "error",
+};
+const FAULTS = ["failed", "worker_died", "host_lost", "host_restarted", "error"];
+
+const labelOf = ({ kind }) => LABELS[kind] ?? kind;
+const isFault = ({ kind }) => FAULTS.includes(kind);
+const repeats = (event) => (event.count > 1 ? `${number(event.count)} times until ${dayAndClock(event.last_at)}` : "");
+
+/** Calls `fetched` with the marks of the last day, again and again. Returns a function that stops it. */
+export function pollMarks(path, fetched) {
+  return poll(`${path}/events?seconds=86400&limit=${MARKED}`, 3, ({ events }) => fetched(events.map(markOf)), () => {});
+}
+
+function markOf(event) {
+  const title = [`${dayAndClock(event.at)} ${event.text}`, repeats(event)].filter(Boolean).join(", ");
+  return { at: event.at, until: event.last_at, label: labelOf(event), isFault: isFault(event), title };
+}
+
+export class EventsPage {
+  constructor({ name }, draw) {
+    Object.assign(this, { name, title: `${name}: events`, events: null });
+    const show = (answer) => { Object.assign(this, answer); draw(); };
+    this.close = poll(`/api/topologies/${encodeURIComponent(name)}/events?limit=${SHOWN}`, 3, ({ events }) => show({ events, failed: null }), (failed) => show({ failed }));
+  }
+
+  view() {
+    return h("article", null, h("header", { class: "title" }, h("h1", { tabindex: -1 }, this.name), tabs(this.name, "events")), this.failed && problem(this.failed), this.events && this.list());
+  }
+
+  list() {
+    if (!this.events.length) return h("p", { class: "none" }, "No events yet.");
+    return h("div", null, h("ol", { class: "events", "aria-label": "Events, newest first" }, this.events.toReversed().map(entry)),
+      this.events.length === SHOWN && h("p", { class: "none" }, `Showing the latest ${SHOWN} events. To see all: `, h("code", null, `rainband events ${this.name}`)));
+  }
+}
+
+function entry(event) {
+  const { error } = event;
+  const logs = `#/logs/${encodeURIComponent(event.name)}//${encodeURIComponent(event.topology_id)}`;
+  const text = [sentence(event.text), event.count > 1 && [" ", h("b", null, repeats(event))]];
+  const details = error && h("details", null, h("summary", null, text),
+    error.tuple && h("p", null, "Input: ", h("code", null, error.tuple)),
+    error.traceback && h("pre", null, usersFirst(error.traceback)),
+    h("p", null, h("a", { href: logs }, "See the logs of this run")));
+  return h("li", { key: `${event.at} ${event.kind} ${event.text}`, class: isFault(event) && "fault" },
+    h("time", null, dayAndClock(event.at)), h("span", { class: "kind" }, labelOf(event)), h("span", { title: event.topology_id }, `version ${event.version}`), details || h("p", null, text));
+}
