@@ -1,0 +1,97 @@
+"""The limits on confirmed rows, against simple models of bolts and sinks."""
+
+import pytest
+
+from rainband.worker.trees.read_ahead import ROWS_MIN, ReadAhead, WriteAhead
+
+TIMEOUT_S = 30.0
+
+
+def run_step(limit, row_s, rounds):
+    """Each round reads all that it may, for a step that takes one row after the other."""
+    for _ in range(rounds):
+        rows = limit.room(0)
+        limit.turn_finished(rows, rows, rows * row_s)
+
+
+def run_sink(limit, fixed_s, row_s, writes):
+    """One half of the rows is written while the other is gathered."""
+    for write in range(writes):
+        rows = limit.size // 2 if write else limit.size
+        limit.batch_written(rows, fixed_s + rows * row_s)
+
+
+@pytest.mark.parametrize(("row_s", "rows"), [(0.00001, 100_000), (0.001, 1000), (0.02, 50), (5.0, ROWS_MIN)])
+def test_a_spout_reads_a_second_of_work_ahead(row_s, rows):
+    limit = ReadAhead(TIMEOUT_S)
+    run_step(limit, row_s, rounds=15)
+    assert limit.size == pytest.approx(rows, abs=1)
+
+
+def test_a_longer_message_timeout_raises_the_limit():
+    limit = ReadAhead(10 * TIMEOUT_S)
+    run_step(limit, 0.02, rounds=15)
+    assert limit.size == pytest.approx(500, abs=1)
+
+
+def test_the_limit_falls_as_soon_as_a_slower_turn_has_finished():
+    limit = ReadAhead(TIMEOUT_S)
+    run_step(limit, 0.001, rounds=15)
+    run_step(limit, 0.02, rounds=1)
+    assert limit.size == pytest.approx(50, abs=1)
+
+
+def test_a_trickle_does_not_lower_the_limit_of_a_fast_step():
+    limit = ReadAhead(TIMEOUT_S)
+    run_step(limit, 0.001, rounds=15)
+    limit.turn_finished(1, 1, 0.001)
+    assert limit.size == pytest.approx(1000, abs=1)
+
+
+def test_a_spout_waits_for_room_for_more_than_a_few_rows():
+    limit = ReadAhead(TIMEOUT_S)
+    limit.size = 800
+    assert [limit.room(rows) for rows in (0, 700, 701, 800, 5000)] == [800, 100, 0, 0, 0]
+
+
+def test_bolts_that_hold_rows_get_more_however_long_they_take():
+    limit = ReadAhead(TIMEOUT_S)
+    held = 0
+    while held < 300:
+        assert limit.room(held) > 0
+        held = min(300, held + limit.room(held))
+        limit.queues_drained(held)
+    limit.turn_finished(300, 300, 10.0)
+    assert limit.room(0) >= 300
+
+
+def test_rows_that_were_held_in_an_outage_are_forgotten():
+    limit = ReadAhead(TIMEOUT_S)
+    limit.queues_drained(1000)
+    run_step(limit, 0.02, rounds=15)
+    assert limit.size == pytest.approx(50, abs=1)
+
+
+def test_a_slow_sink_holds_a_few_seconds_of_work():
+    limit = WriteAhead(TIMEOUT_S)
+    run_sink(limit, fixed_s=0.0, row_s=0.02, writes=10)
+    assert limit.size == pytest.approx(100, abs=1)
+
+
+def test_a_fast_sink_has_room_after_two_writes():
+    limit = WriteAhead(TIMEOUT_S)
+    run_sink(limit, fixed_s=0.005, row_s=0.00001, writes=2)
+    assert limit.size > 100_000
+
+
+def test_batches_grow_if_each_write_is_slow_whatever_its_size():
+    limit = WriteAhead(TIMEOUT_S)
+    run_sink(limit, fixed_s=3.0, row_s=0.00001, writes=14)
+    assert limit.size > 100_000
+
+
+def test_batches_grow_again_after_each_write_has_become_slow():
+    limit = WriteAhead(TIMEOUT_S)
+    run_sink(limit, fixed_s=0.01, row_s=0.00001, writes=3)
+    run_sink(limit, fixed_s=3.0, row_s=0.00001, writes=25)
+    assert limit.size > 100_000
