@@ -53,6 +53,7 @@ class LastRows:
     def finish(self, cluster: LocalCluster, note: Callable[[str], None], waits: bool = True) -> None:
         """Wait for as long as the rows move, or only count them. Another Ctrl-C raises KeyboardInterrupt."""
         from rainband.local.confirmed_rows import finish_confirmed_rows
+        from rainband.local.last_rows import finish_pushed_rows
         from rainband.topology.confirmed_rows import describe_dropped
 
         if not self.spouts:
@@ -60,6 +61,8 @@ class LastRows:
         self._report_at = SystemClock.now() + FIRST_REPORT_S
         try:
             if waits:
+                if cluster._driver is not None:  # they could not be read once the spouts have paused
+                    finish_pushed_rows(cluster._driver, self.patience_s)
                 self._rows_left = finish_confirmed_rows(
                     cluster, self.plan.name, self.patience_s, report=lambda rows: self._report(rows, note)
                 )
