@@ -15,7 +15,7 @@ from rainband.cli.failures import labelled
 from rainband.cli.output import one_line, print_json, print_note, print_result, print_text
 from rainband.errors import NeedsConsent, UsageError
 from rainband.metrics.health import lateness_setting
-from rainband.metrics.next_step import choose_next_step
+from rainband.metrics.next_step import choose_next_step, has_few_bad_records
 from rainband.records.letters import EVICTION_ADVICE
 
 if TYPE_CHECKING:
@@ -93,7 +93,9 @@ def dead_letters_command(
         advice = advice_for_all(running, component) if late else []
         now = running.statistics()
         if stored.kept and not late and now.window_repair is not None:
-            advice = [labelled(choose_next_step(now, is_replaced=True).advice, now)]
+            step = choose_next_step(now, is_replaced=True)
+            if not (step.with_state and has_few_bad_records(now, component or "")):
+                advice = [labelled(step.advice, now)]
         components = now.components.values()
         unadvised = [bolt.component for bolt in components if bolt.got_replays or bolt.needs_event_time]
         print_text("\n".join([*lines(stored, name, late, unadvised, newest, bool(advice)), *advice]))

@@ -38,6 +38,7 @@ class Counts:
     pending: int = 0
     dead_letters: int = 0
     late: int = 0
+    letters_replayed: int = 0
     gaps: int = 0
     backlog: float = 0.0
     worked_off: int = 0  # rows of the backlog. What a spout has executed are only its calls
@@ -62,6 +63,7 @@ class Trend:
     is_held_back: bool = False  # likewise
     keeps_emitting: bool = False  # in both halves of the minute
     keeps_failing: bool = False  # likewise
+    has_replays: bool = False
 
     @property
     def only_fails(self) -> bool:
@@ -163,6 +165,7 @@ def counts_of(beat: WorkerHeartbeat) -> dict[str, Counts]:
         counts.pending += task.pending
         counts.dead_letters += task.dead_letters
         counts.late += task.late
+        counts.letters_replayed += task.letters_replayed
         counts.gaps += to_row_count(task.counters.get("gaps", 0))  # see `SourceContext.report_gap`
         counts.backlog += task.queued + to_row_count(task.gauges.get(LAG, 0.0))
         counts.worked_off += task.emitted if LAG in task.gauges else task.executed
@@ -186,6 +189,7 @@ def trends_of(workers: Iterable[WorkerTrends]) -> dict[str, Trend]:
             trend.dead_letters += max(0, now.dead_letters - first.dead_letters)
             trend.late += max(0, now.late - first.late)
             trend.gaps += max(0, now.gaps - first.gaps)
+            trend.has_replays |= now.letters_replayed > first.letters_replayed
             trend.backlog_grows |= worker.backlogs[name].grows
             trend.awaits_acks |= len(steps) > STEPS and first.pending > 0 and first.acked == now.acked
             trend.is_held_back |= name in worker.held_back

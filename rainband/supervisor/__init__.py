@@ -33,7 +33,7 @@ supervisor knows whom to name when the counter stands still. A signal makes the 
 call.
 
 Nothing can guarantee that a task never runs in two places: a machine may sleep in the middle of a call. So each owner
-of a task gets a higher fencing token (`worker/checkpointing/fencing.py`), and whatever the component writes to can
+of a task gets a higher fencing token (`host/fencing.py`), and whatever the component writes to can
 refuse the former
 owner. The token is made of what exists anyway: the submission, the version of the assignment, and a count of the
 workers that the supervisor has started.

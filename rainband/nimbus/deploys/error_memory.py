@@ -7,6 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from msgspec.structs import replace
+
+from rainband.host.fencing import number_run
 from rainband.metrics.new_errors import FINGERPRINTS_MAX, Deploy, FirstSeen, fingerprints_of
 from rainband.nimbus.entries import TopologyEntry
 from rainband.nimbus.topologies import KnownTopologies, KnownTopology
@@ -49,6 +52,9 @@ def describe_deploy(earlier: KnownTopology, new: TopologyEntry) -> Deploy:
         needs_old_state |= previous.needs_old_state
         old_errors |= before_that  # it had no time to meet the routine errors
     blame = earlier.statistics.blame(old, uptime_s=new.row.submitted_at - old.row.submitted_at)
+    run = number_run(new.topology_id)
+    if blame is not None and not blame.end_run:
+        blame = replace(blame, end_run=run if blame.last_version == old.row.version else number_run(old.topology_id))
     starts_over = start is None or EVERYTHING in start.dropped
     is_repaired = blame is not None and new.row.with_state and new.row.rollback_to <= blame.good_version
     return Deploy(
@@ -60,6 +66,7 @@ def describe_deploy(earlier: KnownTopology, new: TopologyEntry) -> Deploy:
         letters_before={name: tally.dead_letters for name, tally in start.tallies.items()} if start else {},
         earlier_blame=None if starts_over or is_repaired else blame,
         crashed_versions=crashed,
+        run=run,
     )
 
 

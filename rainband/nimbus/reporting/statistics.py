@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Set
+from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import replace
 from math import inf
 
@@ -19,7 +19,14 @@ from rainband.metrics.terms import FindRefusal
 from rainband.metrics.trends import LATELY_S, Lately, trends_of
 from rainband.nimbus.deploys.rescaling import renumbered
 from rainband.nimbus.deploys.versions import with_undo
-from rainband.nimbus.deploys.window_repair import advise_repair, find_blame, find_silent_failures
+from rainband.nimbus.deploys.window_repair import (
+    advise_repair,
+    find_blame,
+    find_silent_failures,
+    has_stored_rows,
+    is_earlier_blame_over,
+    was_just_replayed_late,
+)
 from rainband.nimbus.entries import TopologyEntry, TopologyRow
 from rainband.nimbus.reporting.plan_traits import acked_when, terms_of
 from rainband.nimbus.reporting.rates import Rates
@@ -113,7 +120,25 @@ class TopologyStatistics:
 
     def blame(self, entry: TopologyEntry, uptime_s: float) -> Blame | None:
         """The deploy, if any, whose dead letters are missing from the windows."""
-        return find_blame(entry, self.errors(entry.row), self.tallies(entry), uptime_s)
+        return self._find_blame(entry, self.errors(entry.row), {}, uptime_s)
+
+    def _find_blame(
+        self, entry: TopologyEntry, errors: Sequence[ErrorRecord], expected: Mapping[str, Tally], uptime_s: float
+    ) -> Blame | None:
+        """`expected` are dead letters that do not exist yet. While a worker does not run, its store may hold any."""
+        tallies = summed([self.tallies(entry), expected])
+        if not 0 < len(entry.slots) == self.reports.running(entry):
+            return find_blame(entry, errors, tallies, uptime_s)
+        workers = [self.reports.newest[slot] for slot in entry.slots]
+        tasks = [task for heard in workers for task in heard.beat.tasks]
+        latest = find_blame(entry, errors, tallies, uptime_s, is_earlier_over=is_earlier_blame_over(entry, tasks))
+        if latest is None or expected.keys() & latest.components:
+            return latest
+        trends = trends_of(heard.recent.trends for heard in workers)
+        for blame in (latest, entry.row.deploy and entry.row.deploy.earlier_blame):
+            if blame and (has_stored_rows(blame, entry, tasks) or was_just_replayed_late(blame, entry.plan, trends)):
+                return blame
+        return None
 
     def statistics(
         self,
@@ -193,7 +218,7 @@ class TopologyStatistics:
         late_for.update(*[waiting_from(name, entry.plan) for name in expected])
         if not late_for:
             return report
-        blame = find_blame(entry, errors, summed([self.tallies(entry), expected]), uptime_s)
+        blame = self._find_blame(entry, errors, expected, uptime_s)
         return msgspec.structs.replace(report, window_repair=advise_repair(entry, blame, late_for))
 
     def tallies(self, entry: TopologyEntry, totals: Iterable[TaskCount] | None = None) -> dict[str, Tally]:

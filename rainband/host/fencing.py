@@ -16,6 +16,16 @@ def fencing_token(assignment: Assignment, start: int) -> int:
     makes a new version of the assignment, and a worker that has missed it stays below. It is highest for a later
     submission, because a topology gets fewer than 128 versions a second. The number has 63 bits, as in a BIGINT.
     """
-    submitted_at, count = submission_order(assignment.topology_id, assignment.topology_id) or (0, 0)
-    versions = (submitted_at + count << VERSION_BITS) + assignment.version
+    versions = (number_run(assignment.topology_id) << VERSION_BITS) + assignment.version
     return (versions << START_BITS) + start
+
+
+def number_run(topology_id: str) -> int:
+    """Return the *run number* with which a topology id begins. It is above all those of earlier submissions."""
+    submitted_at, count = submission_order(topology_id, topology_id) or (0, 0)
+    return submitted_at + count
+
+
+def find_run(token: int) -> int:
+    """Return the run number in a fencing token. It is at least that of its topology id, and below that of the next."""
+    return token >> (START_BITS + VERSION_BITS)
