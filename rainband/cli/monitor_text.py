@@ -142,12 +142,14 @@ def components(now: Statistics, width: int) -> str:
     rows = []
     more = ("dead", "late") if any(one.dead_letters or one.late for one in now.components.values()) else ()
     calls = ("calls",) if any(component.calls_in_flight for component in now.components.values()) else ()
+    held = ("held",) if any(component.held for component in now.components.values()) else ()
     for name in in_order(now):
         component = now.components[name]
-        extra = [number(component.calls_in_flight)] if calls else []
+        extra = [number(component.held)] if held else []
+        extra += [number(component.calls_in_flight)] if calls else []
         extra += [number(component.dead_letters), number(component.late)] if more else []
         rows.append((name, number(component.tasks), *flow(component, component.kind == "spout"), *extra))
-    return columns(("component", *FLOW, *calls, *more), rows, width, ("p50",) if more or calls else ())
+    return columns(("component", *FLOW, *held, *calls, *more), rows, width, ("p50",) if more or calls or held else ())
 
 
 def sinks(now: Statistics, width: int) -> str:

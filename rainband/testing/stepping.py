@@ -21,8 +21,15 @@ def wake_spouts(engine: Engine, topology_id: str) -> None:
             spout.runner.pause_until(0.0)
 
 
-def list_work(worker: Worker, now: float) -> list[str]:
-    """Describe what a step has to wait for. Without state, a tree may wait for a tick, which only `advance` brings."""
+def list_all_work(workers: list[Worker], now: float) -> list[str]:
+    """Describe what a step has to wait for. Trees that a ManualBolt holds stay pending until a later step."""
+    bolts = [bolt for worker in workers for bolt in worker.wiring.holding.values()]
+    are_trees_held = any(bolt.call.keeps_trees and not bolt.is_complete for bolt in bolts)
+    return [reason for worker in workers for reason in list_work(worker, now, are_trees_held)]
+
+
+def list_work(worker: Worker, now: float, are_trees_held: bool) -> list[str]:
+    """The same for one worker. Without state, a tree may wait for a tick, which only `advance` brings."""
     work = [f"'{bolt.emitter.component}' has unprocessed rows" for bolt in worker.wiring.bolts() if not bolt.idle]
     for spout in worker.wiring.local_spouts.values():
         runner = spout.runner
@@ -31,7 +38,7 @@ def list_work(worker: Worker, now: float) -> list[str]:
             work.append(f"'{spout.component}' keeps emitting")
     if worker.offloop.in_flight:
         work.append("a call has not returned")
-    if worker.plan.has_state and worker.tracker.pending_count:
+    if worker.plan.has_state and worker.tracker.pending_count and not are_trees_held:
         work.append("rows are in flight")
     return work
 
@@ -55,6 +62,7 @@ def find_due_times(worker: Worker, stand_ins: Collection[str], now: float) -> It
     for ticked in worker.ticks:
         if not ticked.has_early_results or worker.wiring.stateful[ticked.task].state.scope.changed:
             yield ticked.tick_due
+    yield from (bolt.tuples.due_at for bolt in worker.wiring.holding.values())
     yield from (bolt.state.waits.real.next_at() for bolt in worker.wiring.stateful.values())
     for spout in worker.wiring.local_spouts.values():
         yield spout.runner.idle_since + spout.instance.idle_s

@@ -21,8 +21,8 @@ HOUSEKEEPING = re.compile(
 
 def buffers_for_tick(members: Mapping[str, object]) -> bool:
     """Whether the class with these members buffers rows, and does not just prune a cache or emit a heartbeat."""
-    on_tick = _find_reachable(members, ["tick"])
-    on_row = _find_reachable(members, ["execute", "execute_batch"])
+    on_tick = find_reachable(members, ["tick"])
+    on_row = find_reachable(members, ["execute", "execute_batch"])
     tick_emits = any(EMITS.intersection(method.__code__.co_names) for method in on_tick)
     if tick_emits and not any(EMITS.intersection(method.__code__.co_names) for method in on_row):
         return True
@@ -43,7 +43,7 @@ def _ignores_contents(node: ast.AST, tick_emits: bool) -> bool:
     return isinstance(node, ast.Call) and ast.unparse(node.func) == "len" and not tick_emits
 
 
-def _find_reachable(members: Mapping[str, object], names: list[str]) -> list[FunctionType]:
+def find_reachable(members: Mapping[str, object], names: list[str]) -> list[FunctionType]:
     """Return these methods, and those that they name."""
     methods: list[FunctionType] = []
     for name in names:

@@ -39,7 +39,11 @@ class EndOfInput:
         level = max(levels)
         pending = any(beat.pending for beat in beats.values())
         above = [count for count in counts if is_bolt(entry, count) and level_of(entry, count) > level]
-        if any(not count.finished or (pending and emits_in_ticks(entry, count)) for count in above):
+        if entry.plan.has_state:
+            # Held tuples may keep other branches from finishing, by holding their watermarks.
+            ending = {count.component for count in counts if count.awaits_end and level_of(entry, count) == level}
+            above = [count for count in above if not ending.isdisjoint(entry.plan.downstream(count.component))]
+        if any(may_still_emit(entry, count, pending) for count in above):
             return None
         return level
 
@@ -63,8 +67,10 @@ def is_bolt(entry: TopologyEntry, count: TaskCount) -> bool:
     return entry.plan.components[count.component].kind == "bolt"
 
 
-def emits_in_ticks(entry: TopologyEntry, count: TaskCount) -> bool:
-    """Whether a bolt holds tuples but has ticks, in which it may still emit results for them."""
+def may_still_emit(entry: TopologyEntry, count: TaskCount, has_pending: bool) -> bool:
+    """Whether a bolt has work left. The tuples that it holds count only if it has ticks, in which it may emit."""
     component = entry.plan.components[count.component]
-    ticks = component.config.get(TICK, entry.plan.config.get(TICK))
-    return ticks is not None and count.executed > count.acked + count.failed
+    has_ticks = component.config.get(TICK, entry.plan.config.get(TICK)) is not None
+    if entry.plan.has_state:
+        return has_ticks if count.held else not count.finished
+    return not count.finished or (has_pending and has_ticks and count.executed > count.acked + count.failed)

@@ -12,6 +12,9 @@ There is one `BoltTask`, without subclasses. `factory.py` gives it a processor, 
 
     Plain-, Manual- and BatchProcessor          stateless.py: in a stateless topology, spouts replay what fails
     ConcurrentProcessor       concurrent.py     async, blocking and mailbox bolts without state
+    HoldingProcessor          holding.py        a ManualBolt in a stateful topology
+      HeldTuples              held_tuples.py    the tuples that it has not acked, and their timeouts
+      ManualCall              manual_call.py    the emits, acks and fails of the current call
     SinkProcessor             sinks.py          gathers rows, and writes them once their checkpoint is complete
     TransactionProcessor      transactional.py  all other bolts of a stateful topology
       KeySelector             keys.py           the key of a tuple

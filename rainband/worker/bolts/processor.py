@@ -86,12 +86,16 @@ class Processor:
         emitter.active = True
         task.run_queue.current_task[0] = task.task
         try:
-            check_returned(emitter.component, callback, getattr(instance, callback)())
+            check_returned(emitter.component, callback, self.run_call(getattr(instance, callback), ()))
             task.stats.count_outcome(callback, None)
         except BaseException as error:
             task.stats.count_outcome(callback, error)
             task.report_error(error, None)
         emitter.active = False
+
+    def run_call(self, function: Callable[..., object], arguments: tuple[object, ...]) -> object:
+        """Make a call that gets no input: `tick`, `on_end`, or one from the mailbox."""
+        return function(*arguments)
 
     def add_letter(self, letter: Letter) -> None:
         """Give up a row as part of the current call."""

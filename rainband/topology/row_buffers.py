@@ -1,0 +1,203 @@
+"""Recognizes a bolt that keeps acked rows in its attributes until a later `execute` passes them on.
+
+A batcher or a join passes on what it removes from such an attribute. A cache only discards it.
+"""
+
+from __future__ import annotations
+
+import ast
+import re
+from collections.abc import Iterator, Mapping
+
+from rainband.topology.inspection import tree_of
+from rainband.topology.tick_buffers import COLLECTS, HOUSEKEEPING, find_reachable
+
+ROW_CALLBACKS = ("execute", "execute_batch")
+FILLS = COLLECTS | {"setdefault", "insert"}
+REMOVES = frozenset(["pop", "popleft", "popitem", "clear", "get_nowait"])
+HARMLESS = re.compile(r"print|next|iter|range|isinstance|.*\.(get|move_to_end|warning|inc|observe)")
+Methods = dict[str, ast.FunctionDef | ast.AsyncFunctionDef]
+
+
+def find_row_buffer(members: Mapping[str, object]) -> str | None:
+    """Return an attribute, as in "self.parts", that `execute` fills, and empties when it passes the contents on."""
+    methods = _parse(members, list(ROW_CALLBACKS))
+    names = {_attribute_of(node) for method in methods.values() for node in ast.walk(method)}
+    always_run = [statement for name in ROW_CALLBACKS for statement in _list_always_run(methods, name)]
+    for name in sorted(filter(None, names)):
+        uses = [AttributeUse(name, method) for method in methods.values()]
+        is_scratch = any(_resets(statement, name) for statement in always_run)
+        if is_scratch or any(use.puts_back() for use in uses):
+            continue
+        if any(use.fills() for use in uses) and any(use.drains() for use in uses):
+            return name
+    return None
+
+
+def acks_at_once(members: Mapping[str, object]) -> bool:
+    """Whether a ManualBolt acks no other tuples than those of the current call, so that it holds none."""
+    methods = _parse(members, list(members))
+    current = [(name, 0) for name in ROW_CALLBACKS]  # the methods that get such a tuple, and at which position
+    own_acks = set()
+    for name, position in current:  # which grows
+        if name not in methods:
+            continue
+        variables = _find_variables_of_argument(methods[name], position)
+        for call in [node for node in ast.walk(methods[name]) if isinstance(node, ast.Call)]:
+            for index, argument in enumerate(call.args):
+                if ast.unparse(argument) in variables and (callee := _method_of(call), index) not in current:
+                    if callee == "ack":
+                        own_acks.add(call.func)
+                    else:
+                        current.append((callee, index))
+    nodes = [node for method in methods.values() for node in ast.walk(method)]
+    acks = {node for node in nodes if isinstance(node, ast.Attribute) and node.attr == "ack"}
+    return bool(acks) and acks == own_acks
+
+
+class AttributeUse:
+    """What one method does with an attribute. `variables` are those whose values come from it."""
+
+    def __init__(self, name: str, method: ast.AST) -> None:
+        self.name = name
+        self.nodes = list(ast.walk(method))
+        self.variables: set[str] = set()
+        bindings = sorted(_list_bindings(method), key=lambda binding: binding[0].lineno)
+        for target, value in bindings:
+            if self.is_read_by(value):
+                self.variables |= _names_bound_by(target)
+        self.popped = {
+            variable
+            for target, value in bindings
+            if isinstance(value, ast.Call) and ast.unparse(value.func) == f"{name}.pop"
+            for variable in _names_bound_by(target)
+        }
+
+    def is_read_by(self, expression: ast.AST) -> bool:
+        return any(ast.unparse(node) in (self.name, *self.variables) for node in _list_references(expression))
+
+    def fills(self) -> bool:
+        return any(self.is_read_by(target) for target in self._list_filled())
+
+    def puts_back(self) -> bool:
+        """Whether it stores what it has just removed, unchanged, as an LRU cache does."""
+        unchanged = self.popped - {ast.unparse(target) for target in self._list_filled()}
+        stores = [node for node in self.nodes if isinstance(node, ast.Assign)]
+        return any(_attribute_of(store.targets[0]) and ast.unparse(store.value) in unchanged for store in stores)
+
+    def drains(self) -> bool:
+        """Whether one block of statements both removes contents and passes them on."""
+        blocks = [getattr(node, part, None) for node in self.nodes for part in ("body", "orelse", "finalbody")]
+        for block in [block for block in blocks if isinstance(block, list)]:
+            if any(map(self._removes, block)):
+                if any(self._passes_on(node) for statement in block for node in ast.walk(statement)):
+                    return True
+        return False
+
+    def _list_filled(self) -> Iterator[ast.expr]:
+        for node in self.nodes:
+            if isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute) and node.func.attr in FILLS:
+                yield node.func.value
+            elif isinstance(node, ast.Subscript) and isinstance(node.ctx, ast.Store):
+                yield node.value
+            elif isinstance(node, ast.AugAssign) and isinstance(node.value, ast.List | ast.Name | ast.ListComp):
+                yield node.target
+
+    def _removes(self, statement: ast.stmt) -> bool:
+        """Of a compound statement, only the header counts."""
+        header = getattr(statement, "test", None) or getattr(statement, "iter", None)
+        if header is None and hasattr(statement, "body"):
+            return False
+        for node in ast.walk(header or statement):
+            if isinstance(node, ast.Attribute) and node.attr in REMOVES and _attribute_of(node) == self.name:
+                return True
+            if isinstance(node, ast.Subscript) and isinstance(node.ctx, ast.Del) and _attribute_of(node) == self.name:
+                return True
+        return _resets(statement, self.name)
+
+    def _passes_on(self, node: ast.AST) -> bool:
+        if isinstance(node, ast.Return) and node.value is not None:
+            return self.is_read_by(node.value)
+        if not isinstance(node, ast.Call):
+            return False
+        callee = ast.unparse(node.func)
+        if HOUSEKEEPING.fullmatch(callee) or HARMLESS.fullmatch(callee) or self.is_read_by(node.func):
+            return False
+        return any(map(self.is_read_by, [*node.args, *node.keywords]))
+
+
+def _parse(members: Mapping[str, object], names: list[str]) -> Methods:
+    """Return the syntax trees of these methods, and of those that they name."""
+    methods: Methods = {}
+    for tree in filter(None, map(tree_of, find_reachable(members, names))):
+        for node in ast.walk(tree):
+            if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
+                methods[node.name] = node
+                break
+    return methods
+
+
+def _attribute_of(node: ast.AST) -> str | None:
+    """Return "self.parts" for that attribute, and for its items and methods."""
+    match = re.match(r"self\.\w+", ast.unparse(node)) if isinstance(node, ast.Attribute | ast.Subscript) else None
+    return match[0] if match else None
+
+
+def _method_of(call: ast.Call) -> str:
+    return ast.unparse(call.func).removeprefix("self.")
+
+
+def _list_references(expression: ast.AST) -> list[ast.AST]:
+    return [node for node in ast.walk(expression) if isinstance(node, ast.Name | ast.Attribute)]
+
+
+def _list_bindings(method: ast.AST) -> Iterator[tuple[ast.expr, ast.expr]]:
+    """Yield the target and the value of each assignment and loop."""
+    for node in ast.walk(method):
+        if isinstance(node, ast.Assign):
+            yield from ((target, node.value) for target in node.targets)
+        elif isinstance(node, ast.NamedExpr | ast.AnnAssign) and node.value is not None:
+            yield node.target, node.value
+        elif isinstance(node, ast.For | ast.comprehension):
+            yield node.target, node.iter
+
+
+def _names_bound_by(target: ast.expr) -> set[str]:
+    return {node.id for node in ast.walk(target) if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store)}
+
+
+def _resets(statement: ast.stmt, name: str) -> bool:
+    """Whether a statement clears or replaces the whole attribute."""
+    if isinstance(statement, ast.Assign):
+        stored = [node for target in statement.targets for node in ast.walk(target) if isinstance(node, ast.Attribute)]
+        return any(ast.unparse(node) == name and isinstance(node.ctx, ast.Store) for node in stored)
+    return ast.unparse(statement) == f"{name}.clear()"
+
+
+def _list_always_run(methods: Methods, name: str, callers: tuple[str, ...] = ()) -> Iterator[ast.stmt]:
+    """Yield the statements that each call of a method runs, unless the method finds an attribute empty."""
+    if name not in methods or name in callers:
+        return
+    for statement in methods[name].body:
+        is_empty_check = isinstance(statement, ast.If) and re.fullmatch(r"not self\.\w+", ast.unparse(statement.test))
+        if not is_empty_check and any(isinstance(node, ast.Return) for node in ast.walk(statement)):
+            return
+        yield statement
+        if isinstance(statement, ast.Expr) and isinstance(statement.value, ast.Call):
+            yield from _list_always_run(methods, _method_of(statement.value), (*callers, name))
+
+
+def _find_variables_of_argument(method: ast.FunctionDef | ast.AsyncFunctionDef, position: int) -> set[str]:
+    """Return the names that only ever stand for an argument or, in a loop, for its items."""
+    parameters = [*method.args.posonlyargs, *method.args.args][1:]
+    if position >= len(parameters):
+        return set()
+    argument = parameters[position].arg
+    names = {argument}
+    rebound: set[str] = set()
+    for target, value in _list_bindings(method):
+        if ast.unparse(value) == argument and isinstance(target, ast.Name):
+            names.add(target.id)
+        else:
+            rebound |= _names_bound_by(target)
+    return names - rebound

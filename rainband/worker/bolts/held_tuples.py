@@ -1,0 +1,117 @@
+"""The tuples that a ManualBolt in a stateful topology has not acked, and their timeouts. Pure."""
+
+from __future__ import annotations
+
+from math import inf
+from typing import Final
+
+from mypy_extensions import i64, mypyc_attr
+
+from rainband.topology.tuples import Tuple, make_tuple
+from rainband.worker.failures.retries import FailedWork
+
+NOBODY: Final = -1
+SCANS_PER_TIMEOUT: Final = 30  # at most, because each looks at all tuples
+
+
+@mypyc_attr(acyclic=True)
+class HeldTuple:
+    """A tuple from its first call to its ack or dead letter. `tup` is as it arrived, since the bolt only gets copies.
+
+    `number` is that of its current delivery, and `emitted_by` that of the one whose emits count.
+    """
+
+    def __init__(self, tup: Tuple) -> None:
+        self.tup = tup
+        self.number: i64 = 0
+        self.emitted_by: i64 = NOBODY
+        self.retry: FailedWork | None = None
+        self.is_finished = False
+        self.serial: i64 = 0  # among those of its task, once it has outlasted a call
+        self.since = 0.0
+        self.deadline = inf
+
+    def make_copy(self) -> Tuple:
+        """Return the tuple to pass to the bolt."""
+        return make_tuple(self.tup._values, self.tup._source, Delivery(self))
+
+
+@mypyc_attr(acyclic=True)
+class Delivery:
+    """The anchor of one copy of a held tuple. The bolt may still have a copy that has timed out, or whose call raised.
+
+    `acked` is that copy, from its ack to the end of the call.
+    """
+
+    def __init__(self, held: HeldTuple) -> None:
+        self.held = held
+        self.number: i64 = held.number
+        self.acked: Tuple | None = None
+
+    @property
+    def is_current(self) -> bool:
+        return self.number == self.held.number and not self.held.is_finished
+
+    @property
+    def is_repeat(self) -> bool:
+        """Whether the bolt has emitted the tuple's results for another copy."""
+        return self.held.emitted_by != NOBODY and self.held.emitted_by != self.number
+
+
+class HeldTuples:
+    """The `unfinished` tuples of a task in their order of arrival, including those that wait for a retry.
+
+    Deadlines are on a clock of their own. It stands still while the bolt cannot make progress, and advances by at most
+    `step_max_s` at once, so that a blocked worker does not use up the timeouts.
+    """
+
+    def __init__(self, timeout_s: float, step_max_s: float, now: float) -> None:
+        self.timeout_s = timeout_s
+        self.step_max_s = step_max_s
+        self.unfinished: dict[HeldTuple, None] = {}
+        self.added: i64 = 0
+        self.clock = 0.0
+        self.advanced_at = now
+        self.scan_at = inf
+
+    def add(self, held: HeldTuple, now: float) -> None:
+        if held.serial == 0:
+            self.added += 1
+            held.serial = self.added
+            held.since = now
+            self.unfinished[held] = None
+
+    def finish(self, held: HeldTuple) -> None:
+        held.is_finished = True
+        if held.serial != 0:
+            del self.unfinished[held]
+
+    def restart_timeout(self, held: HeldTuple, now: float) -> None:
+        held.deadline = self.clock + min(now - self.advanced_at, self.step_max_s) + self.timeout_s
+        self.scan_at = min(self.scan_at, held.deadline)
+
+    def advance(self, now: float, is_running: bool) -> None:
+        if is_running:
+            self.clock += min(now - self.advanced_at, self.step_max_s)
+        self.advanced_at = now
+
+    @property
+    def due_at(self) -> float:
+        """When a tuple may time out, if the clock keeps running."""
+        return self.advanced_at + self.scan_at - self.clock
+
+    def find_expired(self, limit: int) -> list[HeldTuple]:
+        """Return up to `limit` tuples that have timed out, oldest first."""
+        expired: list[HeldTuple] = []
+        if self.clock < self.scan_at:
+            return expired
+        next_deadline = inf
+        for held in self.unfinished:
+            if held.deadline > self.clock:
+                next_deadline = min(next_deadline, held.deadline)
+            elif len(expired) < limit:
+                expired.append(held)
+            else:
+                return expired
+        self.scan_at = max(next_deadline, self.clock + self.timeout_s / SCANS_PER_TIMEOUT)
+        return expired
