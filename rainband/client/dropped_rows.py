@@ -55,7 +55,8 @@ def count_running_drops(
             statistics = get_statistics()
         # Any other rows in the heartbeats are older than the savepoint, or come from ticks.
         failing = {name for name in bolts if statistics.components[name].retrying}
-        bolts = failing | _find_writing(statistics, bolts)
+        holding = {name for name in bolts if statistics.components[name].held}
+        bolts = failing | holding | _find_writing(statistics, bolts)
     rows = count_unfinished(plan, statistics.workers)
     return sum([rows[name] for name in bolts])
 

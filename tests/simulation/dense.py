@@ -31,6 +31,7 @@ from rainband.worker.surroundings import Surroundings
 from rainband.worker.tasks.local_task import LocalTask
 from rainband.worker.worker import Worker
 from simulation.at_least_once import EarlyLoad, EarlyOracle
+from simulation.holding import HoldingLoad
 from simulation.long_lists import ListLoad, ListOracle
 from simulation.options import Options
 from simulation.processed_acks import ProcessedLoad, ProcessedOracle
@@ -62,12 +63,12 @@ class DenseCluster:
     the topology is that of waiting.py, and all workers restart some time after one has halted. With `paced`, they
     are granted the fastest pace whatever they offer, and now and then none. With `early`, the sink delivers at
     least once. With `lists`, the topology is that of long_lists.py. With `awaits`, the bolt with state is async.
-    With `acks_processed`, the topology is that of processed_acks.py.
+    With `acks_processed`, the topology is that of processed_acks.py. With `holds`, it is that of holding.py.
     """
 
     def __init__(
         self, seed: int, directory: Path | None = None, waits: bool = False, paced: bool = False, early: bool = False,
-        lists: bool = False, awaits: bool = False, acks_processed: bool = False,
+        lists: bool = False, awaits: bool = False, acks_processed: bool = False, holds: bool = False,
     ) -> None:  # fmt: skip
         self.directory = directory
         self.paced = paced
@@ -86,6 +87,8 @@ class DenseCluster:
         self.clock = VirtualClock(1000.0)
         self.hub = MemoryHub(self.fate, self.clock.now())
         load = WaitingLoad if waits else EarlyLoad if early else ListLoad if lists else StatefulLoad
+        if holds:
+            load = HoldingLoad
         self.load = (ProcessedLoad if acks_processed else load)("t0", options, 0)
         config = {"topology.fail.on.dead.letter": waits, "topology.state.memory.mb": 1 if directory else None}
         self.plan = self.load.topology.with_config({name: value for name, value in config.items() if value}).plan

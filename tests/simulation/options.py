@@ -41,6 +41,7 @@ class Options:
     `spares`: deploys and rebalances with state wait for spare workers.
     `acks_processed`: their spouts get `ack` only after processing.
     `broadcasts`: their rows also go into the shared state of a bolt.
+    `holds`: their steps are ManualBolts that hold tuples.
     """
 
     seed: int
@@ -81,6 +82,7 @@ class Options:
     awaits: bool = False
     acks_processed: bool = False
     broadcasts: bool = False
+    holds: bool = False
     sleeps: bool = False
     spares: bool = False
     times: int = 1

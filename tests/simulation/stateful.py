@@ -162,6 +162,7 @@ class StatefulLoad(Load):
     """A source, some bolts, a bolt with state, a sink. `steps` are the bolts between, with their names."""
 
     source_class = Source
+    more_config: dict[str, object] = {}
 
     def _build(self, number: int) -> Topology:
         options, rng = self.options, self.rng
@@ -187,18 +188,18 @@ class StatefulLoad(Load):
             config["topology.state.url"] = "memory://hosts"
         if options.on_disk:
             config["topology.state.memory.mb"] = 1
-        builder = TopologyBuilder(self.name, config)
+        builder = TopologyBuilder(self.name, config | self.more_config)
         total = max(1, options.roots // options.topologies)
         first = number * 10 * SPOUT_ROWS
         self.made["source"] = source = self.source_class(first, total, 1.0 / options.rate)
         self.rows["source"] = range(first, first + total)
         builder.set_spout("source", source, rng.choice((1, 1, 2, 3)))
         before = "source"
-        kinds: tuple[type[Bolt], ...] = (Through, Halves, Slow)
-        self.steps = {f"b{index}": rng.choice(kinds)() for index in range(rng.choice((0, 1, 1, 2)))}
+        self.steps = self.draw_steps()
         bolts = {**self.steps, "keep": self.keeper(), "store": self.sink()}
         for name, bolt in bolts.items():
-            declarer = builder.set_bolt(name, bolt, rng.choice((1, 2, 3)))
+            ticks = {"topology.tick.tuple.freq.secs": bolt.tick_s} if hasattr(bolt, "tick_s") else None
+            declarer = builder.set_bolt(name, bolt, rng.choice((1, 2, 3)), config=ticks)
             if name in self.steps and rng.random() < 0.5:
                 declarer.shuffle_grouping(before)
             else:
@@ -208,6 +209,10 @@ class StatefulLoad(Load):
             before = name
         self.add_more(builder)
         return builder.create_topology()
+
+    def draw_steps(self) -> dict[str, Bolt]:
+        kinds: tuple[type[Bolt], ...] = (Through, Halves, Slow)
+        return {f"b{index}": self.rng.choice(kinds)() for index in range(self.rng.choice((0, 1, 1, 2)))}
 
     def keeper(self) -> Keep:
         return AsyncKeep() if self.options.awaits else Keep()

@@ -38,6 +38,7 @@ from simulation.disks import Disk, SimBlobs
 from simulation.ensemble import Ensemble
 from simulation.faults import Fault, Faults
 from simulation.history import linearizable, tell
+from simulation.holding import HoldingLoad
 from simulation.hosts import Host, Supervisor
 from simulation.laws import Laws
 from simulation.nimbus_process import NimbusProcess
@@ -301,6 +302,8 @@ class World:
                 continue  # whether it may be is for the oracle to say
             if any(f"the state file {name} is damaged or missing" in error.error for _, name in self.damaged_files):
                 continue
+            if self.options.holds and error.error.startswith("FailTuple: "):
+                continue  # its bolts fail tuples, and let them time out
             if "Trouble" not in error.error and "declared this one dead" not in error.error:
                 self.wrong("X1", f"{error.component} task {error.task}: {error.error}\n{error.traceback}")
         for counter in ("frames_malformed", "frames_broken"):
@@ -474,6 +477,8 @@ def kind_of_load(options: Options) -> type[Load]:
         return Load
     if options.broadcasts:
         return BroadcastLoad
+    if options.holds:
+        return HoldingLoad
     if options.acks_processed:
         return ProcessedLoad
     return EarlyLoad if options.at_least_once else StatefulLoad

@@ -2,16 +2,23 @@
 
 from __future__ import annotations
 
-from math import inf
 from typing import Final
 
 from mypy_extensions import i64, mypyc_attr
 
+from rainband.acker.tree import Tree
 from rainband.topology.tuples import Tuple, make_tuple
 from rainband.worker.failures.retries import FailedWork
 
 NOBODY: Final = -1
+NEVER: Final = float("inf")
 SCANS_PER_TIMEOUT: Final = 30  # at most, because each looks at all tuples
+
+
+def anchor_tree(tup: Tuple) -> Tree | None:
+    tree = tup._anchor
+    assert tree is None or isinstance(tree, Tree)
+    return tree
 
 
 @mypyc_attr(acyclic=True)
@@ -29,7 +36,7 @@ class HeldTuple:
         self.is_finished = False
         self.serial: i64 = 0  # among those of its task, once it has outlasted a call
         self.since = 0.0
-        self.deadline = inf
+        self.deadline = NEVER
 
     def make_copy(self) -> Tuple:
         """Return the tuple to pass to the bolt."""
@@ -58,6 +65,41 @@ class Delivery:
         return self.held.emitted_by != NOBODY and self.held.emitted_by != self.number
 
 
+class DeliveryStack:
+    """The first `size` of `slots`. The list never shrinks, because emptying it after each call would be slow."""
+
+    def __init__(self) -> None:
+        self.slots: list[Delivery | None] = []
+        self.size: i64 = 0
+
+    def push(self, delivery: Delivery) -> None:
+        if self.size < len(self.slots):
+            self.slots[self.size] = delivery
+        else:
+            self.slots.append(delivery)
+        self.size += 1
+
+    def pop(self) -> Delivery:
+        self.size -= 1
+        delivery = self.slots[self.size]
+        assert delivery is not None
+        self.slots[self.size] = None
+        return delivery
+
+    def clear(self) -> None:
+        while self.size > 0:
+            self.pop()
+
+    def list_trees(self) -> list[Tree]:
+        """The trees of its tuples, without immediate repeats."""
+        trees: list[Tree] = []
+        for delivery in self.slots[: self.size]:
+            tree = None if delivery is None else anchor_tree(delivery.held.tup)
+            if tree is not None and (not trees or trees[-1] is not tree):
+                trees.append(tree)
+        return trees
+
+
 class HeldTuples:
     """The `unfinished` tuples of a task in their order of arrival, including those that wait for a retry.
 
@@ -72,7 +114,7 @@ class HeldTuples:
         self.added: i64 = 0
         self.clock = 0.0
         self.advanced_at = now
-        self.scan_at = inf
+        self.scan_at = NEVER
 
     def add(self, held: HeldTuple, now: float) -> None:
         if held.serial == 0:
@@ -105,7 +147,7 @@ class HeldTuples:
         expired: list[HeldTuple] = []
         if self.clock < self.scan_at:
             return expired
-        next_deadline = inf
+        next_deadline = NEVER
         for held in self.unfinished:
             if held.deadline > self.clock:
                 next_deadline = min(next_deadline, held.deadline)

@@ -7,14 +7,13 @@ for both. The first copy for which a call emits and acks finishes the tuple, and
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from math import inf
 from typing import Final
 
 from mypy_extensions import i64
 
 from rainband.acker.tree import Tree, TreeGroup, anchor_of_all
 from rainband.topology.tuples import CLOSED, Tuple
-from rainband.worker.bolts.held_tuples import NOBODY, Delivery, HeldTuples
+from rainband.worker.bolts.held_tuples import NEVER, NOBODY, Delivery, DeliveryStack, HeldTuples, anchor_tree
 from rainband.worker.flow.emitters import Anchors, checked_anchor, checked_anchors, not_a_tuple
 from rainband.worker.flow.transaction_emitter import TransactionEmitter
 
@@ -27,21 +26,6 @@ HAS_COPIES: Final = (
     "be repeated, or count that tuple twice. Call reset_timeout for tuples that it needs for longer, and do not keep a "
     "tuple whose call raises"
 )
-
-
-def anchor_tree(tup: Tuple) -> Tree | None:
-    tree = tup._anchor
-    assert tree is None or isinstance(tree, Tree)
-    return tree
-
-
-def trees_of(deliveries: list[Delivery]) -> list[Tree]:
-    trees: list[Tree] = []
-    for delivery in deliveries:
-        tree = anchor_tree(delivery.held.tup)
-        if tree is not None and (not trees or trees[-1] is not tree):
-            trees.append(tree)
-    return trees
 
 
 class ManualCall:
@@ -59,13 +43,14 @@ class ManualCall:
         self.notify = notify
         self.time = 0.0
         self.tree: Tree | None = None
-        self.anchors: list[Delivery] = []  # of the current emit
-        self.anchored: list[Delivery] = []
-        self.acked: list[Delivery] = []
+        self.anchors = DeliveryStack()  # of the current emit
+        self.anchored = DeliveryStack()
+        self.acked = DeliveryStack()
         self.failed: list[Delivery] = []
         self.groups: list[TreeGroup] = []  # held until the emits are sent
         self.has_unanchored_emit = False
-        self.has_dropped_emit = False  # the latest one
+        self.has_timed_anchor = False  # the current emit
+        self.is_repeat = False  # likewise: all its anchors are repeats
         self.second_acks: i64 = 0
 
     # What the bolt calls
@@ -100,7 +85,7 @@ class ManualCall:
         if delivery is not None:
             assert isinstance(tup, Tuple)
             delivery.acked = tup
-            self.acked.append(delivery)
+            self.acked.push(delivery)
 
     def fail(self, tup: object) -> None:
         delivery = self.close(tup)
@@ -110,7 +95,7 @@ class ManualCall:
     def reset_timeout(self, tup: object) -> None:
         """An earlier copy works too, because it shows that the bolt still has the tuple."""
         delivery = self.checked_tuple(tup)._anchor
-        if isinstance(delivery, Delivery) and delivery.held.deadline != inf:
+        if isinstance(delivery, Delivery) and delivery.held.deadline != NEVER:
             self.tuples.restart_timeout(delivery.held, self.emitter.run_queue.now)
 
     def checked_tuple(self, tup: object) -> Tuple:
@@ -138,30 +123,34 @@ class ManualCall:
         if not emitter.active or emitter.check_thread is not None:
             emitter.check_caller()
         self.anchors.clear()
+        emitter.call.time = self.time
+        emitter.origin = None
+        self.has_timed_anchor = False
+        self.is_repeat = False
         if isinstance(anchors, Tuple):
             self.add_anchor(checked_anchor(emitter.component, anchors))
         else:
             for tup in checked_anchors(emitter.component, anchors):
                 self.add_anchor(tup)
-        newest = -inf
-        repeats: i64 = 0
-        for delivery in self.anchors:
-            if delivery.held.tup._source.timed:
-                newest = max(newest, delivery.held.tup.time)
-            if delivery.is_repeat:
-                repeats += 1
-        self.has_dropped_emit = repeats > 0 and repeats == len(self.anchors)
-        emitter.call.time = self.time if newest == -inf else newest
         if self.keeps_trees:
-            emitter.origin = self.join_trees(trees_of(self.anchors))
+            if self.anchors.size > 1:
+                emitter.origin = self.join_trees(self.anchors.list_trees())
             if emitter.origin is not None and emitter.origin is not self.tree:
                 emitter.at_once = False  # which would use the tree of the call
-        return not self.has_dropped_emit
+        return not self.is_repeat
 
     def add_anchor(self, tup: Tuple) -> None:
         delivery = tup._anchor
-        if isinstance(delivery, Delivery):
-            self.anchors.append(delivery)
+        if not isinstance(delivery, Delivery):
+            return
+        original, call = delivery.held.tup, self.emitter.call
+        if original._source.timed:
+            call.time = max(call.time, original.time) if self.has_timed_anchor else original.time
+            self.has_timed_anchor = True
+        if self.keeps_trees:
+            self.emitter.origin = anchor_tree(original)
+        self.is_repeat = delivery.is_repeat and (self.is_repeat or self.anchors.size == 0)
+        self.anchors.push(delivery)
 
     def join_trees(self, trees: list[Tree]) -> Tree | None:
         # Emits of a join or a batch often have the same anchors, and each new group is sent with all its roots.
@@ -174,15 +163,16 @@ class ManualCall:
         return anchor
 
     def end_emit(self) -> None:
-        if not self.anchors:
+        if self.anchors.size == 0:
             self.has_unanchored_emit = True
-        for delivery in self.anchors:
+        while self.anchors.size > 0:
+            delivery = self.anchors.pop()
             held = delivery.held
             if held.is_finished or delivery.is_repeat:
                 self.notify(HAS_COPIES)
             if held.emitted_by == NOBODY:
                 held.emitted_by = delivery.number
-                self.anchored.append(delivery)
+                self.anchored.push(delivery)
 
     # The end of the call
 
@@ -190,35 +180,34 @@ class ManualCall:
         """Send the emits. The caller finishes the `acked` tuples, which hold their trees until then."""
         emitter = self.emitter
         emitter.at_once = False
-        emitter.origin = None
         if self.has_unanchored_emit:
-            if holds_tuples and not self.acked:
+            if holds_tuples and self.acked.size == 0:
                 self.notify(EMITS_APART)
             if self.tree is None:
-                self.tree = self.join_trees(trees_of(self.acked))
+                self.tree = self.join_trees(self.acked.list_trees())
         emitter.send(self.tree)
-        for delivery in self.anchored:
+        while self.anchored.size > 0:
+            delivery = self.anchored.pop()
             if delivery.acked is None:
                 delivery.held.emitted_by = NOBODY
                 self.notify(EMITS_APART)
-        self.clear_emits()
+        self.end()
 
     def abort(self) -> None:
         """Take back the emits and acks. What the bolt has `failed` stays so, because it no longer holds that."""
         self.emitter.drop()
-        self.emitter.origin = None
-        for delivery in self.anchored:
-            delivery.held.emitted_by = NOBODY
-        for delivery in self.acked:
+        while self.anchored.size > 0:
+            self.anchored.pop().held.emitted_by = NOBODY
+        while self.acked.size > 0:
+            delivery = self.acked.pop()
             assert delivery.acked is not None
             delivery.acked._anchor = delivery
             delivery.acked = None
-        self.acked.clear()
-        self.clear_emits()
+        self.end()
 
-    def clear_emits(self) -> None:
-        self.anchored.clear()
+    def end(self) -> None:
         self.has_unanchored_emit = False
         self.tree = None
+        self.emitter.origin = None
         while self.groups:
             self.emitter.run_queue.release(self.groups.pop())

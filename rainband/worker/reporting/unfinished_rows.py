@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 def count_unfinished_rows(wiring: Wiring) -> dict[str, int]:
-    """Return the rows that wait for a bolt or sink, or are in its calls, by the components that have any."""
+    """Return the rows that wait for a bolt or sink, or that it has not finished, by the components that have any."""
     if not wiring.confirmed_bolts:
         return {}
     plan = wiring.plan
@@ -44,7 +44,7 @@ def count_saved_rows(wiring: Wiring) -> dict[str, int]:
 def _count_in_task(bolt: BoltTask, is_sql: bool) -> int:
     if is_sql and (retries := bolt.status().retries) is not None:
         return sum([max(1, _count_in_tables(tup.values)) for tup in retries.unexecuted()])
-    return bolt.queued + (0 if bolt.calls is None else bolt.calls.count_tuples(have_begun=True))
+    return bolt.queued + bolt.status().held + (0 if bolt.calls is None else bolt.calls.count_tuples(have_begun=True))
 
 
 def _count_in_tables(values: Iterable[object]) -> int:
