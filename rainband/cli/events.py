@@ -28,7 +28,7 @@ def events_command(name: str, since: str | None, client: Client, as_json: bool, 
     It lists deploys, rollbacks, rescalings, pauses, workers' deaths, lost hosts, and the first occurrence of each error
     in each version. Events are kept for up to 30 days, even after a kill.
     """
-    events = client.topology(name, must_exist=False).events(None if since is None else parse_duration(since))
+    events = client.topology(name, must_exist=False).timeline(None if since is None else parse_duration(since))
     if as_json:
         for event in events:
             print_json(event)

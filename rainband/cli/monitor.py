@@ -65,7 +65,7 @@ def _print_history(running: Running, seconds: float, as_json: bool) -> None:
     """Raises TopologyNotFound if Nimbus knows nothing of the name."""
     points = running.history(seconds)
     try:
-        events = running.events(seconds)
+        events = running.timeline(seconds)
     except (TopologyNotFound, WireError):  # an older Nimbus has no timeline
         events = ()
         if not points:

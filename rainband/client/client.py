@@ -147,7 +147,7 @@ class Client:
     def topology(self, name: str, *, must_exist: bool = True) -> Running:
         """Return a handle to the topology `name`. Raises TopologyNotFound.
 
-        With `must_exist=False`, it may have been removed. The handle can then still read its `events` and `history`.
+        With `must_exist=False`, it may have been removed. The handle can then still read its `timeline` and `history`.
         """
         try:
             name = self._call(GetTopology(name), TopologySummary).name

@@ -191,7 +191,7 @@ ENDPOINTS = (
         f"{NAMED}/events",
         "Its timeline, oldest first, even after it has ended",
         Events,
-        lambda view, asked: Events(view.running(asked.name).events(asked.given.seconds, asked.given.limit)),
+        lambda view, asked: Events(view.running(asked.name).timeline(asked.given.seconds, asked.given.limit)),
         WantedEvents,
     ),
     Endpoint(

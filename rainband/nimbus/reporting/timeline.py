@@ -40,9 +40,11 @@ class Timeline:
     def add_start(self, entry: TopologyEntry, predecessor: TopologyEntry | None) -> None:
         """Record that a run has begun, in place of its `predecessor` if it has one."""
         row = entry.row
+        paused = ", paused" if row.resume is TopologyStatus.INACTIVE else ""
         if predecessor is None:
             origin = " from a savepoint" if row.start is not None else ""
-            self._add(entry, EventKind.SUBMITTED, f"submitted{origin} with {count_of(entry.workers_wanted, 'worker')}")
+            workers = count_of(entry.workers_wanted, "worker")
+            self._add(entry, EventKind.SUBMITTED, f"submitted{origin} with {workers}{paused}")
             return
         resizing = describe_resizing(predecessor, entry)
         if predecessor.is_rescaling:
@@ -54,7 +56,7 @@ class Timeline:
         else:
             kind = EventKind.DEPLOYED
             text = f"deployed in place of version {predecessor.row.version}"
-        self._add(entry, kind, f"{text}: {resizing}" if resizing else text)
+        self._add(entry, kind, f"{text}{paused}: {resizing}" if resizing else f"{text}{paused}")
 
     def add_change(self, old: TopologyEntry, new: TopologyEntry | None) -> None:
         """Record what a write has changed about a run. None means that it was removed."""

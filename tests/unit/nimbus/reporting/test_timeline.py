@@ -81,7 +81,7 @@ def test_each_command_is_one_event_and_they_outlast_a_kill():
     cluster.report()
     cluster.call(Rebalance("wc", 0.0, None, {"split": 5}))
     cluster.deploy()
-    cluster.deploy(rollback_to=1)
+    cluster.deploy(rollback_to=1, active=False)
     cluster.call(Kill("wc", 0.0))
     sizes = "from 2 workers to 1, count from 4 executors to 2, split from 5 executors to 2"
     assert [(event.kind, event.version, event.text) for event in cluster.events()] == [
@@ -91,7 +91,7 @@ def test_each_command_is_one_event_and_they_outlast_a_kill():
         ("rescaled", 1, "rescaled: from 1 worker to 2, count from 2 executors to 4"),
         ("rescaled", 1, "rescaled: split from 2 executors to 5"),
         ("deployed", 2, f"deployed in place of version 1: {sizes}"),
-        ("rolled_back", 3, "rolled back to version 1"),
+        ("rolled_back", 3, "rolled back to version 1, paused"),
         ("killed", 3, "killed"),
     ]
     assert [event.kind for event in cluster.events(limit=2)] == ["rolled_back", "killed"]
