@@ -55,7 +55,7 @@ export class LettersPage {
         h("label", null, "Order ", h("select", { name: "order", onchange: sort }, orders)),
         h("button", { type: "button", disabled: busy, onclick: () => this.list.request() }, "Refresh"),
         !late && h("button", { type: "button", class: "replay", disabled: !found?.kept, onclick: () => this.ask({}) }, "Replay"),
-        !late && h("button", { type: "button", class: "discard danger", disabled: !found?.kept, onclick: () => this.askToDiscard(null) }, "Discard")),
+        !late && h("button", { type: "button", class: "discard danger", disabled: !found?.kept, onclick: () => this.askToDiscard(null) }, "Discard all")),
       failed && problem(failed), this.done && !late && h("p", { key: "done", class: "advice", role: "status" }, this.done), late && now && latenessAdvice(now),
       found && [h("p", { class: "none" }, factsOf(found, now, late, this.newest)), list()],
       this.asked && this.dialog(found), this.discarding && this.discardDialog());
