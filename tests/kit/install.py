@@ -5,7 +5,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from servers import cassandra, kafka, minio, mongodb
+from servers import cassandra, kafka, minio, mongodb, queues
 
 from kit import storm, zookeeper
 
@@ -51,4 +51,5 @@ if __name__ == "__main__":
     zookeeper.fetch()
     storm.flux.fetch()
     cassandra.fetch()
+    queues.fetch_elasticmq()
     install_conda_servers()
