@@ -115,9 +115,14 @@ class MqttConnection:
 
     def _check(self) -> None:
         if self.problem or self.has_ended:
-            lost = "the connection was lost. If that repeats, another client may have the same client_id"
-            why = self.server.other_protocol() if self.had_session is None else lost
-            raise self.server.failure(self.problem or why)
+            raise self.server.failure(self.problem or self._explain_end())
+
+    def _explain_end(self) -> str:
+        if self.had_session is not None:
+            return "the connection was lost. If that repeats, another client may have the same client_id"
+        # A broker without MQTT 5, such as ActiveMQ Classic, may hang up without a word.
+        fix = '. If it lacks MQTT 5, pass version="3.1.1"' if self.is_version_5 else ""
+        return self.server.other_protocol() + fix
 
     def _connected(self, _: Any, __: Any, flags: Any, reason: Any, properties: Any) -> None:
         self.had_session, self.limits = flags.session_present, properties
