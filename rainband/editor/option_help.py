@@ -11,6 +11,10 @@ WEB = {
     "token_header": "The header that carries the secret. By default, it is sent as a bearer token.",
     "headers": "They are sent with each request.",
 }
+LEASES = {
+    "lease_s": "How long a received message stays hidden. It is renewed until the message has been processed.",
+    "in_flight": "The maximum number of messages that each task holds.",
+}
 SILENCE = "Receiving nothing for this long counts as a failure."
 
 
@@ -47,6 +51,12 @@ HELP = {
         "version": "`5` or `3.1.1`. With `3.1.1`, the broker's own settings limit sessions and messages in flight.",
         "retain": "The broker keeps the last message on each topic.",
     },
+    "pubsub": {
+        **LEASES,
+        "endpoint": "Overrides Google's endpoint. With `http://`, it is an emulator.",
+        "metadata": _metadata("message_id", "attributes", "ordering_key", "receive_count", "timestamp"),
+        "ordered": "Processes the messages with the same ordering key in order.",
+    },
     "rabbitmq": {
         "metadata": _metadata("routing_key", "exchange", "redelivered", "headers", "message_id", "timestamp"),
         "prefetch": "The maximum number of unacknowledged messages per task.",
@@ -60,12 +70,23 @@ HELP = {
         "truncate_if": "A row with these values deletes all hashes of this sink.",
     },
     "socket": {"timeout_s": SILENCE, "max_bytes": "A longer line is dead-lettered."},
+    "sqs": {
+        **LEASES,
+        "endpoint": "Overrides the default endpoint of the region.",
+        "metadata": _metadata("message_id", "attributes", "group", "receive_count", "timestamp"),
+        "unwrap": "`sns` reads the payloads of SNS notifications, and `s3` one row per object event.",
+    },
     "sse": {
         **WEB,
         "event": "The event types to read. The default is all.",
         "metadata": _metadata("event", "event_id"),
         "timeout_s": SILENCE,
         "max_bytes": "A larger event is dead-lettered.",
+    },
+    "stomp": {
+        **LEASES,
+        "lease_s": "Only limits the pauses between retries. The broker holds a message until the connection ends.",
+        "metadata": _metadata("message_id", "headers", "timestamp"),
     },
     "webhook": {
         "metadata": _metadata("headers", "query", "timestamp"),

@@ -39,6 +39,12 @@ class Outcome:
     def open(self, messages: Sequence[Message]) -> list[Message]:
         return [message for message in messages if message not in self.taken and message not in self.refused]
 
+    def raise_refusals(self, tups: Sequence[Tuple], messages: Sequence[Message]) -> None:
+        """Dead-letter the tuples whose messages the server has refused, if there are any."""
+        pairs = zip(tups, messages, strict=True)
+        if reasons := {tup: self.refused[message] for tup, message in pairs if message in self.refused}:
+            raise FailTuple("refused by the server", tups=reasons, rest_is_written=True)
+
     def id_of(self, *messages: Message) -> str:
         """A name for these messages of this batch, which is the same after a restart."""
         digest = blake2b(self.batch.encode(), digest_size=16)
@@ -103,9 +109,8 @@ class MessageSink(Sink):
         except Exception:
             self.cleanup()
             raise
-        refused, self.outcome = outcome.refused, Outcome("")
-        if reasons := {tup: refused[each] for tup, each in zip(tups, messages, strict=True) if each in refused}:
-            raise FailTuple("refused by the server", tups=reasons, rest_is_written=True)
+        self.outcome = Outcome("")
+        outcome.raise_refusals(tups, messages)
 
     def cleanup(self) -> None:
         sender, self.sender = self.sender, None

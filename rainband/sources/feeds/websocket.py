@@ -30,7 +30,7 @@ from rainband.sources.feeds.reader import (
 from rainband.sources.feeds.web import PUBLIC_HEADERS, WAIT_MAX_S, WebSource, keeps_credentials
 from rainband.sources.spout import Model
 
-Message = str | bytes | Mapping[str, Any]
+Payload = str | bytes | Mapping[str, Any]
 FRAMES_AHEAD = 8
 TAKEN_MAX, TAKEN_BYTES_MAX = 1024, 1 << 20
 TOO_BIG = 1009
@@ -57,7 +57,7 @@ class WebSocketSpout(FeedSpout[Model]):
     def __init__(
         self,
         url: str = "",
-        send: Message | Sequence[Message] | None = None,
+        send: Payload | Sequence[Payload] | None = None,
         *,
         secret: str = "",
         token_header: str = "",
@@ -70,9 +70,9 @@ class WebSocketSpout(FeedSpout[Model]):
         max_bytes: int = MESSAGE_BYTES,
         tls: Mapping[str, str] | None = None,
         subprotocols: str | Sequence[str] = (),
-        heartbeat: Message | None = None,
+        heartbeat: Payload | None = None,
         heartbeat_s: Seconds = 15.0,
-        skip: Message | Sequence[Message] | None = None,
+        skip: Payload | Sequence[Payload] | None = None,
     ) -> None:
         source = WebSocketSource("WebSocketSpout", in_seconds(timeout_s), max_bytes)
         source.locate("WebSocketSpout", WEBSOCKET, url, secret, token_header, headers, tls)

@@ -22,7 +22,8 @@ from rainband import LocalCluster
 from rainband.connections.addresses import Address, Server
 from rainband.connections.nats import NATS, NatsConnection
 
-TESTED_ELSEWHERE = {"clickhouse", "conversation"}  # in tests/stores, and tests/integration/test_models.py
+# In tests/stores, test_sqs.py and tests/integration/test_models.py.
+TESTED_ELSEWHERE = {"activemq", "clickhouse", "pubsub", "sqs", "conversation"}
 
 running = contextmanager(serving)
 long = pytest.mark.skipif(not os.environ.get("RAINBAND_LONG"), reason="set RAINBAND_LONG=1")

@@ -158,8 +158,8 @@ def test_a_queue_that_refuses_the_look_ahead_is_asked_only_once(server):
     with reading(RabbitSpout("in", url=server.url, of=Note, prefetch=2)) as queue:
         queue.take(2)
         with pytest.raises(ConnectionError, match=r"basic\.get"):
-            queue.reader._look_ahead(10)
-        queue.reader._look_ahead(10)
+            queue.reader.look_ahead(10)
+        queue.reader.look_ahead(10)
 
 
 def test_a_message_above_the_default_limit_of_the_client(server, monkeypatch):
