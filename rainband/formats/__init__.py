@@ -1,6 +1,18 @@
 """Formats define how rows are encoded in files and messages. Pass one to a source or sink as `format=`.
 
 A format turns bytes into rows and back, so it works with every such connector.
+
+A source reads a record in five steps. Each has its own files, and knows nothing of the later ones:
+
+    cut        splitting.py, items.py        bytes become records, and a wrapped message becomes its items
+    match      fields.py, key_spellings.py   which names, types and defaults there are, and which key each one reads
+    convert    converting.py, spelling.py    each value gets its type
+    run        model_runs.py                 the model's code runs once. One class for each kind of result makes the row
+    keep       remainders.py                 what the instance has beyond that row, so that `rebuilding/` can restore it
+
+`decoding.py` and `csv_rows.py` drive the last four, by column wherever the data is tidy. `model_calls.py` knows how to
+call a model, and `whole_records.py` and `passed_on.py` have the special cases of pydantic. What a source wants from its
+rows is a frozen `SourceOptions` in its `Fields`, and `find_needs` tells the source how much of a record to fetch.
 """
 
 from rainband.formats.converting import NULLS

@@ -31,7 +31,7 @@ def find_in_type(kind: Any, is_raw: bool, seen: dict[Any, Any]) -> Places:
             parts = seen[kind, is_raw] = {}  # the model may contain itself
             with suppress(UsageError):
                 fields = Fields(of=kind)
-                parts.update(find_in_fields(fields, is_raw or fields._has_before_validator, seen))
+                parts.update(find_in_fields(fields, is_raw or fields.record_use.has_before_validator, seen))
             seen[kind, is_raw] = parts or None
         return [] if seen[kind, is_raw] is None else [seen[kind, is_raw]]
     items = [find_in_type(item, is_raw, seen) for item in arguments if item is not ...]

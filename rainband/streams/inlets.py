@@ -66,7 +66,7 @@ def validate_model(read: Read, fields: tuple[str, ...]) -> Inlet | None:
         return None
     model = Fields(of=of)
     required = [{field.name, field.key, *field.other_keys} for field in model.read if field.is_required]
-    if model._reads_records and all(names.intersection(fields) for names in required):
+    if model.record_use.reads_records and all(names.intersection(fields) for names in required):
         return Inlet(RecordModel(of).validate, fields)
     keys = {field.name: field.key for field in model.read if field.name in fields or field.default is None}
     if keys and keys.keys() <= set(fields):

@@ -16,6 +16,8 @@ from rainband import UsageError
 from rainband.connections.databases import engine_of, inode_of
 from rainband.connections.freshness import Freshness
 from rainband.formats import Fields
+from rainband.formats.fields import find_needs, find_wanted
+from rainband.formats.source_options import Needs
 from rainband.sources.sql_dialects import dialect_of
 from rainband.tables.contract import Found, TableUnavailable
 from rainband.tables.key_columns import key_columns, unusual_time
@@ -70,7 +72,8 @@ class KeyReader:
         if table.of is not None:
             fields = Fields(of=table.of)
             fields.check_columns("it", names)
-            names = names if fields._has_before_validator else [names[place] for place in fields._wanted_in(names)]
+            if find_needs(fields) is not Needs.ALL_KEYS:
+                names = [names[place] for place in find_wanted(fields, names)]
         self.names, selected = names, list(dict.fromkeys([*names, *keys]))
         self.stored = stored = sql.table(name, schema=schema or None)
         self.keys = key_columns(connection, stored, {key: kinds[key] for key in keys})

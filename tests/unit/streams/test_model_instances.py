@@ -20,6 +20,7 @@ from pydantic import AliasPath, BaseModel, Field, field_validator, model_validat
 from sqlalchemy import create_engine, orm
 
 from rainband import Bolt, InvalidTopology, LocalCluster, Tuple, UnknownField, as_model, drive_topology
+from rainband.formats.fields import with_remainders
 from rainband.sources import FileSpout, IterableSpout, KafkaSpout, PushSource, SocketSpout, SourceSpout
 from rainband.sources.capture.changes import Change, Relation, Transaction
 from rainband.sources.capture.rows import RowMaker
@@ -224,7 +225,7 @@ def feed():
 
 def context_of(spout, fields):
     context = spout.source_context(None)
-    context.decoder.fields._carry_remainders(fields)
+    context.decoder._use_fields(with_remainders(context.decoder.fields, fields))
     return context
 
 
