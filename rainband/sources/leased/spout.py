@@ -49,27 +49,27 @@ class LeasedSpout(MessageSpout[Model]):
         who = type(self).__name__
         if not isinstance(queue, LeasedQueue):
             raise UsageError(f"{who} got {queue!r:.80}", "Pass an instance of a LeasedQueue")
-        self.__source = LeasedSource(
+        self.__leased = LeasedSource(
             queue, checked_count(who, "lease_s", lease_s), checked_count(who, "in_flight", in_flight)
         )
-        super().__init__(self.__source, outputs, of, format or Json(), metadata, event_time)
+        super().__init__(self.__leased, outputs, of, format or Json(), metadata, event_time)
 
     def ack(self, message_id: Any) -> None:
         # `commit` waits for all earlier rows, so one row that is being retried would hold every later message.
-        acks = self.__source.acks
+        acks = self.__leased.acks
         acks.append(message_id)
         if len(acks) == 1:
-            self.__source.context.wake()
+            self.__leased.context.wake()
 
     def deactivate(self) -> None:
-        self.__source._pause()
+        self.__leased._pause()
 
     def _decode_again(self, source: Source, raw: Any, state: Any) -> list[Any]:
         if WRAPPED not in state:
             return super()._decode_again(source, raw, state)
         decode = super()._decode_again
         metadata = {name: value for name, value in state.items() if name != WRAPPED}
-        return [row for record in self.__source.queue.records(raw) for row in decode(source, record, metadata)]
+        return [row for record in self.__leased.queue.records(raw) for row in decode(source, record, metadata)]
 
 
 class LeasedSource(MessageSource):

@@ -19,7 +19,7 @@ from kit.reading import keeping, kept
 from kit.server_pages import follow
 from kit.sinks import FAULTS_S
 from rainband import LocalCluster
-from rainband.formats import Lines
+from rainband.formats import Decoder, Lines
 from rainband.testing import check_sink
 
 
@@ -203,3 +203,34 @@ def test_the_page(service, tmp_path):
     environment = {name.upper(): value for name, value in KEYS.items()}
     where = f'region="eu-west-1", endpoint="{service.server.endpoint}"'
     follow("sqs", tmp_path, 'region="eu-west-1"', where, environment)
+
+
+def test_a_batch_that_could_not_be_decoded_is_read_again_without_a_release(service, local, monkeypatch):
+    """As in an outage of a schema registry."""
+    name, decode, errors = service.create(), Decoder.decode, [ConnectionError("the registry is down")]
+
+    def fail_once(decoder, records):
+        if errors:
+            raise errors.pop()
+        return decode(decoder, records)
+
+    monkeypatch.setattr(Decoder, "decode", fail_once)
+    service.send(name, numbered(0, 5))
+    running = local.submit(keeping(service.spout(name, metadata=["receive_count"])))
+    until(lambda: len(kept(running)) >= 5, running.errors)
+    wait_until_deleted(running)
+    assert sorted(kept(running)) == [(number, 1) for number in range(5)]
+    assert "the registry is down" in str(running.errors())
+
+
+def test_an_envelope_is_replayed_with_the_corrected_option(service, local):
+    name, event = service.create(), {"eventName": "ObjectCreated:Put", "eventTime": "2026-03-04T10:00:00Z"}
+    events = {"Records": [{**event, "s3": {"bucket": {"name": "b"}, "object": {"key": key}}} for key in "ac"]}
+    service.send(name, [json.dumps(events)])
+    options = {"outputs": ["key"], "metadata": ["receive_count"]}
+    running = local.submit(keeping(service.spout(name, unwrap="sns", **options)))
+    until(lambda: running.statistics().dead_letters == 1, running.errors)
+    wait_until_deleted(running)
+    running = local.submit(keeping(service.spout(name, unwrap="s3", **options)), replace=True)
+    assert running.replay_dead_letters().left == 0
+    until(lambda: kept(running) == [("a", 1), ("c", 1)], lambda: kept(running))
