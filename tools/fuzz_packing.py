@@ -1,9 +1,9 @@
-"""Runs `packing.h` on damaged rows and `cells.h` on odd sums, under AddressSanitizer and UBSan. Needs GCC.
+"""Runs `packing.h`, `cells.h` and the JSON scan on odd input, under AddressSanitizer and UBSan. Needs GCC.
 
     .venv/bin/python tools/fuzz_packing.py [INPUTS] [SEED]
 
 Whatever the C decoder accepts, the Python one must read in the same way, and both must write it in the same way.
-The sums must be equal in C and in Python.
+The sums and the answers of the scan must be equal in C and in Python.
 """
 
 import os
@@ -18,8 +18,10 @@ from uuid import UUID
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "tests"))
 
+from kit.json_values import make_value
 from kit.twins import compiled_twins, exercise_cells
 from rainband.messaging import packing
+from rainband.state import hash_tables
 from rainband.worker.flow import cells
 
 SCALARS = (None, True, 0, -33, 300, -(1 << 63), 1 << 40, 0.5, "", "word", "é" * 20, "x" * 300, b"\x00", b"y" * 256)
@@ -78,6 +80,19 @@ def fuzz_cells(buffers: int, seed: int) -> None:
     print(f"{buffers:,} buffers of cells, no fault")
 
 
+def fuzz_json_scan(inputs: int, seed: int) -> None:
+    random = Random(seed)
+    accepted = 0
+    with tempfile.TemporaryDirectory() as directory:
+        twins = compiled_twins(hash_tables, directory, *SANITIZERS)
+    for _ in range(inputs):
+        value = make_value(random, odd_share=random.choice((0.01, 0.3)))
+        answer = twins.survives_json(value)
+        assert answer == hash_tables.survives_json(value), value
+        accepted += answer
+    print(f"{inputs:,} values for JSON, {accepted:,} of them accepted, no fault")
+
+
 if __name__ == "__main__":
     if "ASAN_OPTIONS" not in os.environ:  # the sanitizer must be loaded first, and must see each allocation
         library = subprocess.check_output(["cc", "-print-file-name=libasan.so"], text=True).strip()
@@ -87,3 +102,4 @@ if __name__ == "__main__":
     seed = int(sys.argv[2]) if sys.argv[2:] else 1
     fuzz_rows(inputs, seed)
     fuzz_cells(inputs // 200, seed)
+    fuzz_json_scan(inputs // 2, seed)

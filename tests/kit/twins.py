@@ -1,4 +1,4 @@
-"""The C twins of `packing.py` and `cells.py` as libraries of their own, so that tests can call them directly."""
+"""The C twins of `packing.py`, `cells.py` and `hash_tables.py` as libraries, so that tests can call them directly."""
 
 import ctypes
 import math
@@ -10,6 +10,7 @@ from random import Random
 from types import SimpleNamespace
 
 from rainband.messaging import packing
+from rainband.state import hash_tables
 from rainband.worker.flow import cells
 
 VALUE, NUMBER, REAL, TRUTH = ctypes.py_object, ctypes.c_int64, ctypes.c_double, ctypes.c_bool
@@ -29,7 +30,7 @@ CELLS = {
     "read_key": (VALUE, VALUE, NUMBER),
     "read_cell": (VALUE, VALUE, NUMBER, TRUTH),
 }
-SIGNATURES = {packing: PACKING, cells: CELLS}
+SIGNATURES = {packing: PACKING, cells: CELLS, hash_tables: {"survives_json": (TRUTH, VALUE)}}
 CELL_KEYS = (
     "",
     "ann",
