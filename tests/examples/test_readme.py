@@ -4,7 +4,6 @@ import json
 import os
 import re
 import subprocess
-import venv
 from statistics import median
 
 import pytest
@@ -28,13 +27,12 @@ def test_the_readme_prints_what_it_shows(tmp_path):
 
 @pytest.mark.skipif(not os.environ.get("RAINBAND_LONG"), reason="set RAINBAND_LONG=1")
 @pytest.mark.timeout(900)
-def test_the_install_from_a_git_url_runs_the_first_job(tmp_path):
-    (install,) = re.findall(r"^pip install .*", README, re.MULTILINE)
+def test_the_install_from_a_clone_runs_the_first_job(tmp_path):
+    (install,) = [block.text for block in blocks_of(README) if "pip install" in block.text]
     (tmp_path / "job.py").write_text(next(block.text for block in blocks_of(README) if block.language == "python"))
-    venv.create(tmp_path / "venv", with_pip=True)
+    subprocess.run(["git", "clone", "--quiet", ROOT, tmp_path / "clone"], check=True)
     environment = {**os.environ, "RAINBAND_COMPILE": "0", "PYTHONPATH": ""}
-    install = install.replace("https://HOST/rainband.git", f"file://localhost{ROOT}")
-    command = f". venv/bin/activate && {install} && python job.py"
+    command = f"set -e; cd clone\n{install}cd ..; python job.py"
     done = subprocess.run(["sh", "-c", command], cwd=tmp_path, env=environment, capture_output=True, text=True)
     assert '{"key":"rain","value":2}' in done.stdout, done.stderr
 
