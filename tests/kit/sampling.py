@@ -1,5 +1,7 @@
 """A plugin that runs a sixth of the cases of costly in-process tests, so that CI fits into its time.
 
+Those are the slow unit tests, the simulations, the SQL comparisons, and the quick tests when they run again uncompiled.
+
 RAINBAND_SAMPLE seeds the choice. CI sets it to the commit, so a run can be repeated, and the cases take turns.
 Tests with real workers, real servers or a release's data are never left out.
 """
