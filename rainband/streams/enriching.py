@@ -53,6 +53,8 @@ def enriching(stream: Stream[Any], table: Any, on: Any, cache_s: float, cache_ro
 class EnrichSteps(Steps, EnrichBolt):
     """`on` is the field of the tuples that has the key."""
 
+    checks_call_options = True
+
     def prepare(self, context: TopologyContext) -> None:
         Steps.prepare(self, context)
         self._open(context)

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from rainband import InvalidTopology, Operator, Refused, State, StatefulBolt, Tuple
 from rainband.records.checkpoints import KEY_ORDER
 from rainband.streams.bolts import AsyncSteps, Steps
+from rainband.streams.steps import Address
+from rainband.streams.surroundings import Surroundings
 from rainband.topology.finals import AT_END
 
 TIMER = "quiet"
@@ -48,6 +50,11 @@ class KeyedSteps(Steps, StatefulBolt, operator=ByKeyOperator):
 
     _keeps_rows = False
     key_function: Callable[[Any], Any] | None = None  # unless it is async, or an earlier step has computed the key
+
+    def connect(self, inputs: Sequence[Address], surroundings: Surroundings) -> None:
+        key_by = surroundings.stage.key_steps[0]
+        if not key_by.is_async:
+            self.key_function = key_by.function
 
     def _with_key(self, tup: Tuple, key_fields: tuple[str, ...]) -> tuple[Any, ...]:
         """The values of a replayed tuple that was dead-lettered before the step had this key. Raises Refused."""

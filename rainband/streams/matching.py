@@ -10,6 +10,8 @@ from rainband.streams.bolts import Steps
 
 
 class Matching(Steps, PatternBolt):
+    always_needs_watermark = True
+
     def functions(self) -> list[Any]:
         return [condition for step in self.pattern.steps for condition in (step.condition, *step.forbidden)]
 

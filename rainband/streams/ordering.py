@@ -8,14 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
-from rainband import Last, Sink
-from rainband.streams.elements import PAIR, Joined, Windowed, WindowUpdate
+from rainband import Last
+from rainband.streams.elements import Joined, Windowed, WindowUpdate
 from rainband.streams.functions import fields_read_by
 from rainband.streams.keyed import no_key, span_of
 from rainband.streams.stages import Stage, has_state, readers_of
 from rainband.streams.steps import Head, Read, Step, Write, unused
 from rainband.streams.traits import Order, Output
-from rainband.topology.finals import FINAL
 
 
 class Ordering:
@@ -75,7 +74,7 @@ class Ordering:
     def depends_on_order(self, step: Step) -> bool:
         if step.traits.order is Order.UPDATES:
             readers = self.readers[step]
-            return not (readers and all(map(keeps_last_update, readers)))
+            return not (readers and all(reader.keeps_last_update for reader in readers))
         return step.traits.order is not Order.IGNORED
 
 
@@ -100,17 +99,8 @@ def has_key_of(step: Step, head: Head) -> bool:
     if isinstance(step, Write) and not step.is_keyed:
         keys = [step.key]
     else:
-        key_steps = [step.key_by] if isinstance(step, Head) and step.key_by else step.inputs
+        key_steps = step.key_steps if isinstance(step, Head) else step.inputs
         functions = [key_by.key_step.function for key_by in key_steps]
         keys = [fields_read_by(other) for other in functions if other is not function]
     names_its_key = head.shape.of in (tuple, Windowed, WindowUpdate, Joined)
     return all((fields and set(fields) <= set(key)) or (names_its_key and "key" in key) for key in keys)
-
-
-def keeps_last_update(reader: Step) -> bool:
-    """Whether it is `final()`, or a sink that has the first field of a pair as its key, and no other input."""
-    if reader.method == FINAL:
-        return True
-    if not isinstance(reader, Write) or not isinstance(reader.bolt, Sink) or len(reader.inputs) > 1:
-        return False
-    return tuple(reader.bolt.key) == (reader.fields or PAIR)[:1] and not reader.bolt.needs_replaced_rows()

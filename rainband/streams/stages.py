@@ -43,6 +43,25 @@ class Stage:
     def blocking(self) -> bool:
         return any(step.blocking for step in self.steps)
 
+    @property
+    def has_plain_steps(self) -> bool:
+        """Whether its bolt only calls ordinary functions, on the worker's loop."""
+        if isinstance(self.first, Head) or self.split_from is not None:
+            return False
+        return not (self.is_async or self.blocking)
+
+    @property
+    def key(self) -> tuple[str, ...]:
+        """The fields by which the input of its bolt is grouped."""
+        first = self.first
+        return first.key if isinstance(first, Head) and has_state(first) else ()
+
+    @property
+    def key_steps(self) -> tuple[Step, ...]:
+        """The steps that give the elements of each input their key, if it has one."""
+        first = self.first
+        return first.key_steps if isinstance(first, Head) and self.key else ()
+
     def can_run(self, step: Step) -> bool:
         """Whether the step fits this kind of bolt."""
         # Users add the error lists while rows are waiting, so these must not change the bolts or their names.
