@@ -142,7 +142,7 @@ def finish_confirmed_rows(
 def hurry_checkpoints(engine: Engine, topology_id: str) -> None:
     for _, worker in engine.workers(topology_id):
         checkpoints = worker.keeper.checkpoints
-        if checkpoints is not None and checkpoints.work_done() != checkpoints.work_covered:
+        if checkpoints is not None and checkpoints.has_unsaved_work:
             checkpoints.hurry()
 
 

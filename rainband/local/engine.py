@@ -304,7 +304,7 @@ class Engine:
     def is_saved(self) -> bool:
         """Whether everything that topologies with state have done is in a complete checkpoint."""
         found = [worker.keeper.checkpoints for host in self.hosts for _, worker in host.workers()]
-        return all(each is None or each.work_done() == each.work_covered for each in found)
+        return not any(each is not None and each.has_unsaved_work for each in found)
 
     def host(self, name: str) -> LocalSupervisor:
         return next(host for host in self.hosts if host.name == name)

@@ -51,7 +51,7 @@ def save_progress(engine: Engine, topology_id: str) -> bool:
         if checkpoints is None:
             is_saved = engine.idle(topology_id)
             worker.lifecycle.saver.save(worker.wiring.local_spouts.values())
-        elif checkpoints.work_done() != checkpoints.work_covered:
+        elif checkpoints.has_unsaved_work:
             checkpoints.hurry()
     return is_saved
 

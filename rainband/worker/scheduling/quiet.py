@@ -23,7 +23,7 @@ def quiet_until(worker: Worker, now: float) -> float:
     watermarks, checkpoints = worker.keeper.watermarks, worker.keeper.checkpoints
     if watermarks is not None and watermarks.changes_within(now, QUIET_S):
         return 0.0
-    if checkpoints is not None and (checkpoints.is_snapshotting or checkpoints.is_writing):
+    if checkpoints is not None and not checkpoints.is_idle:
         return 0.0
     feeds = [spout.feed for spout in worker.wiring.local_spouts.values() if spout.feed is not None]
     if any(feed.broadcast or feed.is_draining for feed in feeds):

@@ -10,7 +10,8 @@ from rainband.errors import WireError
 from rainband.host.messages import CheckpointDone
 from rainband.records.checkpoints import PacedCheckpoint
 from rainband.records.placement import TopologyStatus
-from rainband.worker.checkpointing.protocol import BARRIER, ENDS_CHAIN, GIVE_UP_S, NUMBER
+from rainband.worker.checkpointing.protocol import BARRIER, ENDS_CHAIN, NUMBER
+from rainband.worker.checkpointing.schedule import GIVE_UP_S
 
 NOW = 100.0
 
@@ -69,9 +70,9 @@ def test_a_pause_compacts_small_state_unless_nimbus_has_its_files(keeper, status
     checkpoints.is_copied = is_copied
     checkpoints.chain = FileChain("worker-", 0, None)
     checkpoints.chain.names = ["first", "second"]
-    checkpoints.chain.number = checkpoints.number = 32
+    checkpoints.chain.number = checkpoints.round.number = 32
     checkpoints.take_snapshot(checkpoints.number + 1, NOW)
-    assert checkpoints.snapshot.whole == is_whole
+    assert checkpoints.round.snapshot.whole == is_whole
 
 
 def test_a_late_confirmation_changes_nothing(keeper):
@@ -80,7 +81,7 @@ def test_a_late_confirmation_changes_nothing(keeper):
     checkpoints.hurry()
     for number in checkpoints.number, checkpoints.number - 1:
         checkpoints.confirm(number, NOW)
-        assert (checkpoints.confirmed, checkpoints.next_at) == (checkpoints.number, 0.0)
+        assert (checkpoints.confirmed, checkpoints.schedule.next_at) == (checkpoints.number, 0.0)
 
 
 def test_the_confirmation_of_an_earlier_checkpoint_deletes_no_file(keeper):
@@ -111,20 +112,20 @@ def test_neither_a_pause_nor_a_hurry_overtakes_an_unconfirmed_checkpoint(keeper)
     checkpoints = keeper.checkpoints
     keeper.place(replace(checkpoints.assignment, status=TopologyStatus.SAVING))
     checkpoints.hurry()
-    assert checkpoints.next_at > 0
+    assert checkpoints.schedule.next_at > 0
     assert not checkpoints.is_awaited(NOW)
     checkpoints.confirm(checkpoints.number, NOW)
-    assert checkpoints.is_awaited(checkpoints.next_at)
+    assert checkpoints.is_awaited(checkpoints.schedule.next_at)
 
 
 def test_each_checkpoint_that_times_out_gives_the_next_more_time(keeper):
     checkpoints = keeper.checkpoints
     for after_s, factor in (1.0, 1), (GIVE_UP_S, 2), (2 * GIVE_UP_S, 4):
-        checkpoints.take_snapshot(checkpoints.number + 1, checkpoints.began_at + after_s)
-        assert checkpoints.give_up_s == factor * GIVE_UP_S
-    checkpoints.confirm(checkpoints.number, checkpoints.began_at)
-    checkpoints.take_snapshot(checkpoints.number + 1, checkpoints.began_at)
-    assert checkpoints.give_up_s == GIVE_UP_S
+        checkpoints.take_snapshot(checkpoints.number + 1, checkpoints.schedule.began_at + after_s)
+        assert checkpoints.schedule.give_up_s == factor * GIVE_UP_S
+    checkpoints.confirm(checkpoints.number, checkpoints.schedule.began_at)
+    checkpoints.take_snapshot(checkpoints.number + 1, checkpoints.schedule.began_at)
+    assert checkpoints.schedule.give_up_s == GIVE_UP_S
 
 
 def test_an_overtaken_short_message_does_not_set_the_pace(keeper):

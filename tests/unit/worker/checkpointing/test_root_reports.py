@@ -78,7 +78,7 @@ def test_waiting_acks_hurry_a_checkpoint_only_where_it_helps(checkpoints, spout)
         spout.active = is_active
         spout.emitter.unacked.message_ids = dict.fromkeys(range(1, rows + 1))
         spout.emitter.unacked.fruitless_checkpoints = fruitless
-        checkpoints.wiring.run_queue.now = checkpoints.began_at + intervals * checkpoints.interval_s
+        checkpoints.wiring.run_queue.now = checkpoints.schedule.began_at + intervals * checkpoints.interval_s
         return reports.wants_checkpoint
 
     assert is_wanted(rows=2)
@@ -91,7 +91,7 @@ def test_waiting_acks_hurry_a_checkpoint_only_where_it_helps(checkpoints, spout)
 
 def test_a_hurried_checkpoint_waits_for_the_confirmation_of_the_last(checkpoints, spout):
     number = checkpoints.number
-    now = checkpoints.began_at + checkpoints.interval_s / 2
+    now = checkpoints.schedule.began_at + checkpoints.interval_s / 2
     checkpoints.wiring.run_queue.now = now
     spout.emitter.unacked.message_ids.update({1: "a", 2: "b"})
     checkpoints.awaited_barriers.clear()
