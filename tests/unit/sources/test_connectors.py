@@ -153,7 +153,7 @@ def test_letters_show_messages_as_text():
         running.wait_drained(60)
         shown = list(letter_lines(running.dead_letters(), "job", False))
     assert shown[1].endswith("raw='öps'")
-    assert "raw=['id', 'x', " in shown[3]
+    assert "raw=['id', 'x', " in shown[4]
 
 
 def test_a_uuid_fits_a_field_for_text():
