@@ -409,6 +409,20 @@ def test_a_kill_waits_for_the_next_tick(cluster):
     assert written() == list(range(20))
 
 
+class ConfirmedNumbers(Numbers):
+    keeps_position = False
+
+    def ack(self, message_id):
+        """Its source would forget the row now."""
+
+
+def test_a_kill_states_how_many_confirmed_rows_were_still_held(cluster, caplog):
+    running = cluster.submit(chain(Batcher(), spout=ConfirmedNumbers))
+    cluster.advance(2)
+    running.kill(wait_s=2)
+    assert "about 10 confirmed rows were dropped" in caplog.text
+
+
 def test_the_driver_steps_through_held_tuples_and_their_timeouts():
     builder = TopologyBuilder("numbers")
     builder.set_spout("numbers", IterableSpout([], outputs=["n"], event_time="n"))
