@@ -7,6 +7,7 @@ from rainband import (
     ManualBolt,
     ReliableSpout,
     Sink,
+    StatefulBolt,
     TopologyBuilder,
     Tumbling,
     WindowedBolt,
@@ -450,6 +451,15 @@ class Blocks(Batcher):
 def test_async_and_blocking_ones_are_refused(kind):
     with pytest.raises(InvalidTopology, match=r"'b0' is an async or blocking ManualBolt.*use a StatefulBolt"):
         chain(kind())
+
+
+class AlsoStateful(Batcher, StatefulBolt):
+    pass
+
+
+def test_one_that_is_also_stateful_is_refused():
+    with pytest.raises(InvalidTopology, match="'b0' is both a ManualBolt and a StatefulBolt"):
+        chain(AlsoStateful())
 
 
 def test_a_bolt_that_would_stall_a_window_that_it_reads_gets_a_warning():
