@@ -16,7 +16,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 import rainband.build
-from kit import bench, costs, leaks, sampling
+from kit import bench, costs, leaks, previous_release, sampling
 from kit.settled import assert_settled
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -30,6 +30,7 @@ settings.load_profile("any machine")
 def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.register(costs)
     config.pluginmanager.register(leaks)
+    config.pluginmanager.register(previous_release)
     if os.environ.get("RAINBAND_SAMPLE"):
         config.pluginmanager.register(sampling)
     gc.set_threshold(10_000)  # as the command line does

@@ -26,6 +26,8 @@ jobs:
           - {os: macos-latest, python: "3.14"}
     steps:
       - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0  # a test runs the previous release
       - uses: actions/setup-python@v5
         with:
           python-version: ${{ matrix.python }}

@@ -6,15 +6,10 @@ import sqlite3
 import subprocess
 import sys
 from contextlib import closing, suppress
-from pathlib import Path
-
-import pytest
 
 from kit.chaos import QUICK, Arena, wait
 from rainband import __version__
 
-PREVIOUS = "0991510e"
-PREVIOUS_VERSION = "0.9.0"
 KEYS = 16
 JOB = """
 from rainband import Tumbling
@@ -27,7 +22,7 @@ def topology(folder: str):
     spout = FileSpout(f"{folder}/rows.jsonl", outputs=["item", "at"], event_time="at", follow=True)
     spout.idle_s = 3600
     rows = builder.source(spout, name="rows")
-    # These rows cross in a form that 0.9.0 cannot read, so they must not until the job is submitted again.
+    # Whole rows cross here. If this release has a new form for them, it must wait until the job is submitted again.
     rows.filter(bool).key_by("item").map_with_state(lambda count, row: (count + 1, None), 0)
     counts = rows.key_by("item").window(Tumbling(10), lateness_s=0).count()
     counts.write(SqlSink("counts", url=f"sqlite:///{folder}/out.db"))
@@ -35,19 +30,7 @@ def topology(folder: str):
 """
 
 
-@pytest.fixture
-def previous(tmp_path):
-    """The prefix of a command that runs the previous release."""
-    try:
-        archive = subprocess.check_output(["git", "archive", PREVIOUS, "rainband"], cwd=Path(__file__).parents[2])
-    except (OSError, subprocess.CalledProcessError):
-        pytest.skip(f"it needs the commit {PREVIOUS} from the git history")
-    (folder := tmp_path / "previous").mkdir()
-    subprocess.run(["tar", "-x"], input=archive, cwd=folder, check=True)
-    return ["env", f"PYTHONPATH={folder}"]
-
-
-def test_windows_stay_exact_on_four_workers_of_two_releases(tmp_path, previous):
+def test_windows_stay_exact_on_four_workers_of_two_releases(tmp_path, previous_release):
     (code := tmp_path / "code").mkdir()
     (code / "job.py").write_text(JOB)
     expected = []
@@ -76,8 +59,8 @@ def test_windows_stay_exact_on_four_workers_of_two_releases(tmp_path, previous):
         return [finding.kind for finding in running.wait_until(have_started, 120).health.findings]
 
     append_rows(1)
-    with Arena(tmp_path / "cluster", settings=QUICK, prefix={"supervisor-1": previous}) as arena:
-        submit(previous)
+    with Arena(tmp_path / "cluster", settings=QUICK, prefix={"supervisor-1": previous_release.prefix}) as arena:
+        submit(previous_release.prefix)
         running = arena.client.topology("job")
         close_window()
         arena.terminate("supervisor-1")
@@ -88,7 +71,9 @@ def test_windows_stay_exact_on_four_workers_of_two_releases(tmp_path, previous):
         # The last is the hub of the watermarks, so that each release has that role once.
         for upgraded, pid in enumerate([workers[0], workers[-1]], start=1):
             os.kill(pid, signal.SIGKILL)
-            assert "mixed_releases" in await_releases(*[PREVIOUS_VERSION] * (4 - upgraded), *[__version__] * upgraded)
+            assert "mixed_releases" in await_releases(
+                *[previous_release.version] * (4 - upgraded), *[__version__] * upgraded
+            )
             close_window()
 
         submit([], "--name", "job", "--replace")

@@ -228,6 +228,21 @@ def test_a_machine_that_does_not_report_does_not_look_healthy(
     assert capsys.readouterr().out.startswith("flow ACTIVE, 2 of 2 workers, up 0.0s, b silent for 9 s: degraded\n")
 
 
+def test_the_list_names_the_libraries_in_which_living_supervisors_differ(monkeypatch, capsys):
+    class Mixed(Crashing):
+        def cluster(self):
+            hosts = (("a", True, "3.1.0", "0.20.0"), ("b", True, "3.1.0", "0.23.0"), ("c", False, "3.0.0", "0.20.0"))
+            supervisors = [
+                SupervisorSummary(name, name, (1,), (), alive, libraries={"cloudpickle": pickler, "msgspec": encoder})
+                for name, alive, pickler, encoder in hosts
+            ]
+            return ClusterSummary("here", (), tuple(supervisors))
+
+    monkeypatch.setattr(options, "connect", lambda *given: Mixed())
+    assert run(["list", "-v"]) == 0
+    assert capsys.readouterr().out.endswith("\nsupervisor a has msgspec 0.20.0\nsupervisor b has msgspec 0.23.0\n")
+
+
 def test_an_error_of_no_component_is_told_of_its_worker(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -1,0 +1,12 @@
+-- A script with a window and an updating table. Tests fill in the three variables.
+CREATE TABLE orders (buyer TEXT, cents BIGINT, second BIGINT, placed AS to_timestamp(second), WATERMARK FOR placed AS placed)
+WITH (connector = 'file', path = '$rows', follow = $follow, idle_s = 3600);
+
+CREATE TABLE per_row (second BIGINT, buyer TEXT) WITH (connector = 'sqlite', url = 'sqlite:///$out/out.db');
+CREATE TABLE minutes (buyer TEXT, start DOUBLE, cents BIGINT) WITH (connector = 'file', path = '$out/minutes');
+CREATE TABLE totals (buyer TEXT PRIMARY KEY, cents BIGINT) WITH (connector = 'sqlite', url = 'sqlite:///$out/out.db');
+
+INSERT INTO per_row SELECT second, buyer FROM orders;
+INSERT INTO minutes SELECT buyer, epoch(window_start), sum(cents)
+  FROM TUMBLE(orders, placed, INTERVAL 1 MINUTE) GROUP BY buyer, window_start;
+INSERT INTO totals SELECT buyer, sum(cents) FROM orders GROUP BY buyer;

@@ -1,0 +1,112 @@
+"""A job with a source for each kind of model, and many kinds of steps. It uses only names of the previous release."""
+
+import operator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import NamedTuple
+
+import attrs
+import msgspec
+import pydantic
+
+from rainband import Last, MapState, Sessions, Sliding, StatefulBolt, Tumbling
+from rainband.sinks import FileSink
+from rainband.sources import FileSpout
+from rainband.streams import StreamBuilder
+
+
+@dataclass
+class Plain:
+    buyer: str
+    cents: int
+    second: int
+
+
+@dataclass
+class Hooked(Plain):
+    def __post_init__(self):
+        self.cents *= 100  # so that a second run would show
+
+
+class WithDefault(pydantic.BaseModel):
+    buyer: str
+    cents: int
+    second: int
+    currency: str = "EUR"
+
+
+@attrs.define
+class Converted:
+    buyer: str = attrs.field(converter=str.strip)
+    cents: int
+    second: int
+
+
+class Packed(msgspec.Struct):
+    buyer: str
+    cents: int
+    second: int
+
+
+class Named(NamedTuple):
+    buyer: str
+    cents: int
+    second: int
+
+
+class Visitors(StatefulBolt):
+    """Each buyer's map grows large enough to be saved as edits."""
+
+    outputs = ("buyer", "seen")
+    seen = MapState()
+
+    def execute(self, tup):
+        self.seen[tup["second"]] = tup["cents"]
+        self.emit([tup["buyer"], len(self.seen)])
+
+
+def add_cents(total, order):
+    return total + order.cents, {"buyer": order.buyer, "total": total + order.cents}
+
+
+async def double_cents(order):
+    return {"buyer": order.buyer, "double": order.cents * 2, "second": order.second}
+
+
+def list_cents(window):
+    return {"buyer": window.key, "cents": [order.cents for order in window.value]}
+
+
+def list_times(orders):
+    return [{"buyer": order.buyer, "second": order.second} for order in orders]
+
+
+def topology(rows: str, out: str, follow: bool):
+    builder = StreamBuilder("shop", {"topology.spout.wait.ms": 50})
+    sources = {}
+    results = {}
+    for model in Plain, Hooked, WithDefault, Converted, Packed, Named:
+        name = model.__name__.lower()
+        spout = FileSpout(rows, of=model, event_time="second", follow=follow)
+        spout.idle_s = 3600
+        sources[model] = builder.source(spout, name=name)
+        windows = sources[model].key_by("buyer").window(Tumbling(500), lateness_s=0)
+        results[f"kept-{name}"] = windows.collect(name=f"collect-{name}").map(list_cents)
+
+    orders = sources[WithDefault]
+    by_buyer = orders.key_by("buyer")
+    cents = by_buyer.map(operator.attrgetter("cents"))
+    results |= {
+        "per_row": by_buyer.map_with_state(add_cents, 0, name="running"),
+        "minutes": by_buyer.window(Tumbling(60), lateness_s=0).sum("cents", name="minutes"),
+        "sliding": cents.window(Sliding(120, every_s=60), lateness_s=0).max(name="sliding"),
+        "sessions": by_buyer.window(Sessions(gap_s=5), lateness_s=0).count(name="sessions"),
+        "recent": by_buyer.window(Last(5, every=1)).sum("cents", name="recent"),
+        "calls": orders.map(double_cents, name="calls"),
+        "batches": orders.map_batches(list_times, name="batches"),
+    }
+    for name, stream in results.items():
+        stream.write(FileSink(Path(out, name)), name=f"write-{name}")
+    by_buyer.to("visitors", Visitors(), fields=["buyer", "cents", "second"])
+    builder.set_bolt("write-visitors", FileSink(Path(out, "visitors"))).shuffle_grouping("visitors")
+    return builder.create_topology()

@@ -1,0 +1,32 @@
+"""Each example, as the previous release builds it, passes the checks of today's Nimbus and workers."""
+
+import json
+import subprocess
+import sys
+from pathlib import Path
+
+from kit.previous_release import ROOT
+
+SCRIPT = Path(__file__).with_name("packed_jobs.py")
+URL = "http://127.0.0.1:1"  # nothing runs, so nothing connects
+ARGUMENTS = {
+    "async_http": [URL],
+    "embeddings": [URL],
+    "folder_embeddings": ["/documents"],
+    "kafka_to_postgres": ["127.0.0.1:1", "sqlite:////sales.db"],
+    "label_messages": [__file__, URL],
+    "trending_tags": [URL],
+    "word_count": [__file__],
+}
+
+
+def test_the_examples_of_the_previous_release_load(previous_release, tmp_path):
+    examples = previous_release.folder / "examples"
+    files = [*examples.glob("*.py"), *examples.glob("*.sql"), examples / "javascript" / "words.py"]
+    jobs = {str(file): ARGUMENTS.get(file.stem, []) for file in files}
+    # Few examples have a model.
+    jobs |= {str(file): ["/rows.jsonl", "/out", "true"] for file in ROOT.glob("tests/faults/upgraded/*.py")}
+    script = [sys.executable, SCRIPT]
+    subprocess.run([*previous_release.prefix, *script, "pack", tmp_path, json.dumps(jobs)], cwd=tmp_path, check=True)
+    problems = json.loads(subprocess.check_output([*script, "check", tmp_path], cwd=tmp_path))
+    assert problems == {Path(file).name: "" for file in jobs}
