@@ -15,6 +15,7 @@ from rainband.sources.leased.queue import NO_METADATA, LeasedQueue, Message
 from rainband.sources.leased.spout import LeasedSpout
 from rainband.sources.spout import Model
 
+GROUP = "_AMQ_GROUP_ID"  # how Artemis passes on JMSXGroupID. Classic omits it
 PREFETCH_MAX = 32_766  # Classic's limit
 MESSAGE_BYTES = 1024  # assumed for the first window on Artemis
 HEADER_BYTES = 20  # for the name and framing of a header. It is generous, so that a full window is not overlooked
@@ -159,4 +160,4 @@ class Session:
         if needs_metadata:
             sent_ms = headers.get("timestamp", "")
             metadata = {"headers": headers, "timestamp": int(sent_ms) / 1000 if sent_ms.isdecimal() else None}
-        return Message(message_id, frame.body, (self, headers["ack"], share), metadata, headers.get("JMSXGroupID", ""))
+        return Message(message_id, frame.body, (self, headers["ack"], share), metadata, headers.get(GROUP, ""))
