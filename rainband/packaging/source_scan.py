@@ -8,9 +8,7 @@ from contextlib import suppress
 from functools import lru_cache
 
 from rainband.packaging.left_behind import NEVER_TRUE
-from rainband.packaging.variable_scan import VariableScan, name_of
-
-IMPORTING = ("import_module", "__import__", "files")
+from rainband.packaging.variable_scan import VariableScan, list_imports
 
 
 class SourceScan:
@@ -22,24 +20,14 @@ class SourceScan:
         self.variables = VariableScan(tree)
         nodes = [tree]
         for node in nodes:  # which grows
-            self._note(node)
+            self.imports.update(list_imports(node))
+            if isinstance(node, ast.Constant) and isinstance(node.value, str):
+                self.texts.add(node.value)
             if isinstance(node, ast.If) and (test := ast.unparse(node.test)) in NEVER_TRUE:
                 nodes += node.body if "__main__" in test else []
                 nodes += node.orelse
             else:
                 nodes += ast.iter_child_nodes(node)
-
-    def _note(self, node: ast.AST) -> None:
-        match node:
-            case ast.Constant(value=str(text)):
-                self.texts.add(text)
-            case ast.Import():
-                self.imports.update(alias.name for alias in node.names)
-            case ast.ImportFrom():
-                parent = "." * node.level + (f"{node.module}." if node.module else "")
-                self.imports.update(parent + alias.name for alias in node.names)
-            case ast.Call(args=[ast.Constant(value=str(name)), *_]) if name_of(node.func) in IMPORTING:
-                self.imports.add(name)
 
 
 @lru_cache(256)

@@ -1,8 +1,8 @@
 """Reads from the user's source which environment variables workers will read. This serves only warnings.
 
 Code belongs to a *scope*: a module's body, a function, or a method. Workers run the bodies of the modules that they
-import, the callbacks of components, the functions of stream steps, and whatever those call by name. Any other code may
-run only while the topology is built, so it does not count: a missed warning is better than a false one.
+load, the callbacks of components, the functions of stream steps, and whatever those import or call by name. Any other
+code may run only while the topology is built, so it does not count: a missed warning is better than a false one.
 """
 
 from __future__ import annotations
@@ -11,11 +11,14 @@ import ast
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
+from importlib.util import resolve_name
 
 from rainband.packaging.left_behind import NEVER_TRUE
 
 BODY, WORKERS, UNKNOWN = "<body>", "<workers>", "<unknown>"
+IMPORTING = ("import_module", "__import__", "files")
 LOADING_DOTENV = ("load_dotenv", "dotenv_values", "read_env")
 COMPONENT = re.compile(r"(Bolt|Spout|Sink|DoFn|\bSource|\bReader)\b")
 CALLBACK = re.compile(r"(execute|process)\w*|prepare|open|start|setup|initialize|next_tuple|read|write|tick|on_\w+")
@@ -29,6 +32,8 @@ class Scope:
 
     reads: set[str] = field(default_factory=set)
     calls: set[str] = field(default_factory=set)  # as they are written, such as "config.read_fee"
+    imports: set[str] = field(default_factory=set)  # relative ones begin with dots
+    dotted_texts: set[str] = field(default_factory=set)  # by which a framework may import, as in "shop.settings"
     settings: set[str] = field(default_factory=set)  # the variables of `BaseSettings` fields, in any case
     loads_dotenv: bool = False
 
@@ -69,7 +74,10 @@ class VariableScan:
         return argument, scope
 
     def _note(self, node: ast.AST, scope: str) -> None:
+        self.scopes[scope].imports.update(list_imports(node))
         match node:
+            case ast.Constant(value=str(text)) if "." in text:
+                self.scopes[scope].dotted_texts.add(text)
             case ast.ImportFrom(module="decouple"):
                 self.scopes[scope].loads_dotenv = True
             case ast.Call():
@@ -108,17 +116,32 @@ class VariableScan:
             scope.reads.add(name)
 
 
-def find_worker_scopes(scans: Mapping[str, VariableScan], imported: Iterable[str]) -> set[tuple[str, str]]:
-    """Return the module and the name of each scope that workers run, if they have `imported` these modules."""
-    pending = [(module, WORKERS) for module in scans] + [(module, BODY) for module in imported]
+def find_worker_scopes(
+    scans: Mapping[str, VariableScan], packages: Mapping[str, str], loaded: Iterable[str]
+) -> set[tuple[str, str]]:
+    """Return the module and the name of each scope that workers run, once they have `loaded` these modules.
+
+    `packages` has the package in which the relative imports of each module start.
+    """
+    pending = [(module, WORKERS) for module in scans] + _list_bodies(loaded, scans)
     reached = set()
     while pending:
         module, name = place = pending.pop()
-        if place not in reached:
-            reached.add(place)
-            for call in scans[module].scopes.get(name, Scope()).calls:
-                pending += _resolve(call, module, scans)
+        if place in reached:
+            continue
+        reached.add(place)
+        scope = scans[module].scopes.get(name, Scope())
+        imported = [*resolve_imports(scope.imports, packages[module]), *scope.dotted_texts & scans.keys()]
+        pending += _list_bodies(imported, scans)
+        for call in scope.calls:
+            pending += _resolve(call, module, scans)
     return reached
+
+
+def _list_bodies(imported: Iterable[str], scans: Mapping[str, VariableScan]) -> list[tuple[str, str]]:
+    """The bodies that these imports run, including those of their parent packages. No worker runs the script's."""
+    modules = {name.rsplit(".", depth)[0] for name in imported for depth in range(name.count(".") + 1)}
+    return [(module, BODY) for module in modules - {"__main__"} if module in scans]
 
 
 def _resolve(call: str, module: str, scans: Mapping[str, VariableScan]) -> list[tuple[str, str]]:
@@ -147,6 +170,28 @@ def _place_member(member: ast.AST, outer: str, owner: ast.ClassDef) -> list[tupl
         return _place_function(member, outer, WORKERS)
     is_constructor = member.name in ("__init__", "__post_init__")
     return _place_function(member, outer, owner.name if is_constructor else f"{owner.name}.{member.name}")
+
+
+def list_imports(node: ast.AST) -> list[str]:
+    """Return what one statement or call imports. Relative names begin with dots, and some names are no modules."""
+    match node:
+        case ast.Import():
+            return [alias.name for alias in node.names]
+        case ast.ImportFrom():
+            parent = "." * node.level + (f"{node.module}." if node.module else "")
+            return [parent + alias.name for alias in node.names]
+        case ast.Call(args=[ast.Constant(value=str(name)), *_]) if name_of(node.func) in IMPORTING:
+            return [name]
+    return []
+
+
+def resolve_imports(names: Iterable[str], package: str) -> list[str]:
+    """Return the absolute forms of the `names` that a module of this `package` imports."""
+    resolved = []
+    for name in names:
+        with suppress(ImportError):  # it leads out of the top-level package
+            resolved.append(resolve_name(name, package))
+    return resolved
 
 
 def _write_name(node: ast.AST) -> str:
