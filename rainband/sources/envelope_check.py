@@ -1,4 +1,4 @@
-"""Reports the entries of `Json(envelope=)` that match nothing in a task's first messages."""
+"""Reports the entries of `Json(envelope=)` that match nothing in a task's first messages, or hide an item's field."""
 
 from __future__ import annotations
 
@@ -13,10 +13,14 @@ NOTICE = (
     "envelope: nothing matches {paths} in the first messages, so their items lack that field. A path starts at the top "
     "of the message, which has the keys {keys!r:.300}, and needs their exact spelling"
 )
+OVERWRITES = (
+    "envelope: the path {path!r} overwrites the field {name!r} of each item. To keep both, or to end this notice, name "
+    "it yourself, as in envelope={{{other!r}: {path!r}}}"
+)
 
 
 class EnvelopeCheck:
-    """Watches the first messages of one task, and gives at most one notice."""
+    """Watches the first messages of one task, and gives each notice at most once."""
 
     def __init__(self, notify: Callable[[str], None], now: Callable[[], float]) -> None:
         self._notify = notify
@@ -32,6 +36,8 @@ class EnvelopeCheck:
             if self._unmatched == set():
                 return
             if run.number and run.levels:
+                if self._unmatched is None:
+                    self._report_overwriting(splitter, run)
                 self._note(splitter.find_unmatched(run), list(run.levels[0]))
 
     def report_if_due(self) -> None:
@@ -44,6 +50,10 @@ class EnvelopeCheck:
             paths = ", ".join(map(repr, sorted(self._unmatched)))
             self._unmatched = set()
             self._notify(NOTICE.format(paths=paths, keys=self._top_keys))
+
+    def _report_overwriting(self, splitter: ItemSplitter, run: Run) -> None:
+        for name, path in splitter.find_overwriting(run).items():
+            self._notify(OVERWRITES.format(path=path, name=name, other="_".join(splitter.envelope[name])))
 
     def _note(self, unmatched: set[str], top_keys: list[str]) -> None:
         if self._unmatched is None:

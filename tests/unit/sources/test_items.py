@@ -145,6 +145,30 @@ def test_a_path_that_only_some_messages_have_gets_no_notice(file, cluster):
     assert notices_of(cluster, FileSpout(path, of=Note, format=Json(each="events", envelope=["text", "at"]))) == []
 
 
+@pytest.mark.parametrize(
+    ("entries", "top_level", "row"),
+    [
+        (["from.id", "to.id"], {"from.id": 1, "to.id": 2}, {"id": 0, "from.id": 1, "to.id": 2}),
+        (["from.id", "to.id"], {"from": {"id": 1}, "to": {"id": 2}}, {"id": 0, "from.id": 1, "to.id": 2}),
+        (["id", "to.id"], {"id": 1, "to.id": 2}, {"id": 1, "to.id": 2}),
+        (["rows.count"], {"rows.count": 1}, {"id": 0, "rows.count": 1}),
+        (["to.id"], {"to.id": 1, "to": {"id": 2}}, {"id": 0, "to.id": 1}),
+    ],
+)
+def test_entries_that_keep_their_whole_text(file, cluster, entries, top_level, row):
+    path = file(json.dumps({"rows": [{"id": 0}], **top_level}))
+    spout = FileSpout(path, format=Json(each="rows", envelope=entries))
+    assert list(spout.default_fields()) == list(row)
+    assert read(spout) == ([tuple(row.values())], [])
+    assert notices_of(cluster, spout) == []
+
+
+def test_a_path_that_overwrites_a_field_of_the_items_gets_one_notice(file, cluster):
+    path = file('{"device": {"id": 9}, "rows": [{"id": 1}]}\n' * 3)
+    (notice,) = notices_of(cluster, FileSpout(path, format=Json(each="rows", envelope=["device.id"])))
+    assert "envelope={'device_id': 'device.id'}" in notice
+
+
 def test_geojson_is_json(file):
     assert read(FileSpout(file('{"type": "Feature"}', "in.geojson"), outputs=["type"])) == ([("Feature",)], [])
 
@@ -301,8 +325,7 @@ def test_errors_recommend_each_only_where_it_works():
         lambda: Json(envelope=["text"]),
         lambda: Json(each="a", envelope="text"),
         lambda: Json(each="a.b", envelope=["a"]),
-        lambda: Json(each="a", envelope=["a.id"]),
-        lambda: Json(each="a", envelope=["from.id", "to.id"]),
+        lambda: Json(each="a", envelope={"id": "a.id"}),
         lambda: Json(each="a", registry="http://127.0.0.1"),
         lambda: PrintSink(format=EVENTS),
         lambda: IterableSpout([A], of=Note, format=EVENTS),
