@@ -7,13 +7,22 @@ python packed_jobs.py check FOLDER          prints, as JSON, the problem of each
 import json
 import sys
 from pathlib import Path
-from unittest.mock import MagicMock
+from types import ModuleType
 
 from rainband.packaging.bundle import open_bundle, pack
 
 # The jobs need these only while they run, and the quick tests do not install them.
 STAND_INS = """huggingface_hub onnxruntime openai opentelemetry opentelemetry.sdk.trace opentelemetry.sdk.trace.export
     river.linear_model tokenizers"""
+
+
+class AbsentLibrary(ModuleType):
+    """Lets a job import any name from it."""
+
+    def __getattr__(self, name):
+        if name.startswith("__"):
+            raise AttributeError(name)
+        return object
 
 
 def pack_jobs(folder, jobs):
@@ -38,7 +47,7 @@ def check_job(plan_file):
 
 
 if __name__ == "__main__":
-    sys.modules.update({name: MagicMock(__spec__=None) for name in STAND_INS.split()})
+    sys.modules.update({name: AbsentLibrary(name) for name in STAND_INS.split()})
     folder = Path(sys.argv[2])
     if sys.argv[1] == "pack":
         pack_jobs(folder, json.loads(sys.argv[3]))
