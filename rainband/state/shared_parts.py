@@ -13,7 +13,7 @@ from rainband.state.forms import COUNTER, DEFAULT_DICT, DEQUE, ORDERED_DICT, for
 from rainband.state.hash_tables import is_flat, is_flat_row
 from rainband.state.values import SCALAR_TYPES, is_scalar
 
-OWN_REFERENCES: Final = 3  # the part's owner, the list of parts, and the call that counts
+OWN_REFERENCES: Final = 2  # the list of parts, and the call that counts
 # Compiled code would inline a direct `map`, and keep a reference of its own.
 call_each: Final[Any] = map
 count_references: Final[Any] = sys.getrefcount
@@ -32,10 +32,10 @@ def list_mutable_parts(values: list[object]) -> list[object]:
     return parts
 
 
-def find_shared(parts: list[object]) -> set[int]:
-    """Return the ids of those `parts` that have a second owner. A variable of the caller counts as one."""
+def find_shared(parts: list[object], owners_max: int = 1) -> set[int]:
+    """Return the ids of those `parts` that have more than `owners_max` owners, including variables of the caller."""
     counts: list[int] = list(call_each(count_references, parts))
-    return {id(parts[at]) for at in range(len(parts)) if counts[at] > OWN_REFERENCES}
+    return {id(parts[at]) for at in range(len(parts)) if counts[at] > OWN_REFERENCES + owners_max}
 
 
 def find_within(value: object, ids: set[int]) -> set[int]:

@@ -40,9 +40,12 @@ class StateOperator(Operator):
     def receive(self, tup: Tuple) -> None:
         bolt = self.bolt
         chain: Chain = bolt.chain
-        pair = chain.detach(next_state(self.function, self.start, bolt.state, chain.read(tup)))
-        bolt.state = pair[0]
-        chain.pass_on(pair[1])
+        pair = next_state(self.function, self.start, bolt.state, chain.read(tup))
+        bolt.state = pair[0]  # this drops the previous state
+        detached = chain.detach(pair)
+        if detached[0] is not pair[0]:
+            bolt.state = detached[0]
+        chain.pass_on(detached[1])
 
 
 class InPlaceOperator(StateOperator):

@@ -49,15 +49,19 @@ class AsyncMapWithState(AsyncSteps, MapWithState, operator=AsyncByKeyOperator):
     """The bolt of `map_with_state` for an async function. It has the same state, so a deploy can switch to it."""
 
     async def execute(self, tup: Tuple) -> None:
+        pair = checked_pair(await self._call_function(tup))
+        self.state = pair[0]  # this drops the previous state
+        self.state, result = self.chain.detach(pair)
+        self.chain.pass_on(result)
+
+    async def _call_function(self, tup: Tuple) -> Any:
         state, element = self.state, self.chain.read(tup)
         try:
             call = self.function(self.start() if state is None else state, element)
-            returned = await awaited(call, self.step_timeout_s)
+            return await awaited(call, self.step_timeout_s)
         except Exception as error:
             note_function(error, self.function, "map_with_state")
             raise
-        self.state, result = self.chain.detach(checked_pair(returned))
-        self.chain.pass_on(result)
 
 
 def stateful_bolt(f: Any, start: Any, ttl_s: float | None, in_place: bool, options: Mapping[str, Any]) -> MapWithState:

@@ -7,8 +7,9 @@ import msgspec
 import pytest
 from pydantic import BaseModel
 
+from rainband.state.input_copies import copy_input
 from rainband.state.shared_parts import find_shared, find_within, list_mutable_parts
-from rainband.streams import StreamBuilder, run_stream
+from rainband.streams import StreamBuilder, links, run_stream
 
 UNKNOWN = {"name": "?"}
 
@@ -82,3 +83,43 @@ def spoil(result):
 def test_a_step_cannot_modify_the_state_through_the_result(function):
     results = StreamBuilder("orders").source([1, 2, 3]).key_by(bool).map_with_state(function, start=list)
     assert list(run_stream(results.map(spoil))) == [([1, 0], True)] * 3
+
+
+def become_unknown(_, number):
+    return UNKNOWN, UNKNOWN
+
+
+def remember_as_unknown(customers, number):
+    return [*customers, UNKNOWN], UNKNOWN
+
+
+async def remember_as_unknown_later(customers, number):
+    return remember_as_unknown(customers, number)
+
+
+def is_unknown(customer):
+    return customer is UNKNOWN
+
+
+@pytest.mark.parametrize("function", [become_unknown, remember_as_unknown, remember_as_unknown_later])
+def test_a_constant_keeps_its_identity_although_the_state_has_it_too(function):
+    results = StreamBuilder("orders").source([1, 2, 3]).key_by(bool).map_with_state(function, start=list)
+    assert list(run_stream(results.map(is_unknown))) == [True] * 3
+
+
+def keep_order(orders, order):
+    return [*orders, order], order
+
+
+def append_order(orders, order):
+    orders.append(order)
+    return orders, {"first": orders[0]}
+
+
+@pytest.mark.parametrize("function", [remember, remember_later, keep_order, append_order])
+def test_a_result_that_only_the_state_shares_is_copied_instead_of_the_state(function, monkeypatch):
+    copied = []
+    monkeypatch.setattr(links, "copy_input", lambda value: copied.append(type(value)) or copy_input(value))
+    orders = StreamBuilder("orders").source([{"lines": [number]} for number in range(3)]).key_by(bool)
+    assert len(list(run_stream(orders.map_with_state(function, start=list).map(lambda result: result)))) == 3
+    assert list not in copied
