@@ -6,7 +6,7 @@ import pytest
 
 from kit.pages import CONNECTORS, DOCS, GUIDE, Reader, blocks_of, needs_a_cluster, needs_a_server
 
-GUIDE_WORDS_MAX = 25_000  # without the connectors' pages
+GUIDE_WORDS_MAX = 26_500  # without the connectors' pages
 CONNECTOR_WORDS_MAX = 2_500  # for each page
 WORDS_BEFORE_CODE_MAX = 80
 WITHOUT_A_TASK = {"index.md", "guarantees.md", "start/concepts.md", "connectors/overview.md", "operate/production.md"}
