@@ -211,7 +211,8 @@ def convert_instance(fields: Fields, converters: Sequence[Any], made: Any) -> Ro
     given = {name: getattr(made, name, None) for name in fields.names}
     converters = [each for each in converters if each.field.name in given]
     values = given | {each.field.name: each.attribute(given[each.field.name]) for each in converters}
-    if not has_remainder(fields.model):
+    model: Any = fields.model
+    if not has_remainder(model):
         return tuple(values.values())
     is_equal = same(values, given) or attempt(values.__eq__, given) is True  # as 3 and 3.0 are
     remainder = writer_of(fields.model).write(made, given, changed=None if is_equal else {})
