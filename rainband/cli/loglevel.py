@@ -9,6 +9,7 @@ import click
 from rainband.cli import options
 from rainband.cli.output import parse_duration, print_result
 from rainband.cli.topologies import count
+from rainband.errors import NotReached
 from rainband.records.questions import LogLevel
 
 if TYPE_CHECKING:
@@ -31,11 +32,11 @@ def loglevel_command(name: str, level: LogLevel, duration: str, logger: str, cli
     """
     seconds = parse_duration(duration)
     found = client.topology(name).set_log_level(level, seconds, logger)
-    if found:
-        levels = ", ".join(sorted(set(found.values())))
-        until = f"for {duration}" if seconds else "again"
-        text = f"{count(len(found), 'worker')} of {name}: {logger or 'all loggers'} at {levels} {until}"
-    else:
+    if not found:
         effect = f"within {duration} get the level {level}" if seconds else "later have their usual level"
-        text = f"no worker of {name} has responded; those that start {effect}"
+        fix = f"Those that start {effect}. See: rainband monitor {name}"
+        raise NotReached(f"no worker of {name} has responded", fix)
+    levels = ", ".join(sorted(set(found.values())))
+    until = f"for {duration}" if seconds else "again"
+    text = f"{count(len(found), 'worker')} of {name}: {logger or 'all loggers'} at {levels} {until}"
     print_result(as_json, {"name": name, "logger": logger, "seconds": seconds, "levels": found}, text)

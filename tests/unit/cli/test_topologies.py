@@ -15,6 +15,7 @@ from rainband.cli.guarantees import report_guarantee
 from rainband.cli.main import run
 from rainband.cli.topologies import described_moves, lost_by_kill, moved_tasks
 from rainband.client.running import attributed
+from rainband.errors import NotReached
 from rainband.metrics.diagnosis import diagnose
 from rainband.metrics.health import with_health
 from rainband.metrics.trends import Lately
@@ -66,6 +67,16 @@ def test_kill_asks_at_a_terminal(typed: str, killed: int, said: str, monkeypatch
     assert cluster.killed == killed
     assert "Kill flow? Then the position of lines is deleted." in screen.getvalue()
     assert said in screen.getvalue()
+
+
+def test_loglevel_fails_if_no_worker_responds(monkeypatch, capsys):
+    class Silent(Cluster):
+        def set_log_level(self, level, for_s, logger):
+            return {}
+
+    monkeypatch.setattr(options, "connect", lambda *given: Silent())
+    assert run(["loglevel", "flow", "debug"]) == NotReached.exit_code
+    assert "Those that start within 10m get the level DEBUG" in capsys.readouterr().err
 
 
 def test_kill_says_that_state_is_forgotten() -> None:
