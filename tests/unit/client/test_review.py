@@ -80,6 +80,19 @@ def test_lost_executors_are_named_even_under_a_new_name():
     assert "the number in version 3" in warning
 
 
+def test_fewer_executors_in_the_code_are_no_loss():
+    def plan_of(parallelism):
+        builder = StreamBuilder("numbers", parallelism=parallelism)
+        builder.source([1, 2, 3], name="rows").key_by(str).count(name="count")
+        return builder.create_topology().plan
+
+    running = plan_of(4)
+    assert review_of(running, plan_of(2)).warnings == []
+    assert review_of(apply_reshape(running, Reshape(parallelism={"count": 3})), plan_of(2)).warnings == []
+    of_earlier_release = replace(running, executors_in_code={})
+    assert "count goes from 4 executors to 2" in " ".join(review_of(of_earlier_release, plan_of(2)).warnings)
+
+
 def test_unknown_settings_and_names_do_not_stop_a_review():
     review = review_of(plan_with({"topology.future": 1}), shop().plan, Adjustments(["nothing"]))
     assert review.changed_settings == {"topology.future": {"old": 1, "new": None}}
