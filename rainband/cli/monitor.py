@@ -16,7 +16,7 @@ from rainband.cli.events import local_time
 from rainband.cli.failures import rows_lost
 from rainband.cli.output import one_line, parse_duration, print_json, print_note, print_text
 from rainband.clock import Clock, SystemClock
-from rainband.errors import TopologyNotFound, WireError
+from rainband.errors import StoreError, TopologyNotFound, WireError
 
 if TYPE_CHECKING:
     from rainband.client.client import Client
@@ -70,6 +70,9 @@ def _print_history(running: Running, seconds: float, as_json: bool) -> None:
         events = ()
         if not points:
             running.summary()
+    except StoreError as error:
+        events = ()
+        print_note(error.message)
     if as_json:
         for point in points:
             print_json(point)

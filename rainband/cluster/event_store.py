@@ -5,8 +5,10 @@ It is apart from the history, whose points would otherwise crowd out the events 
 
 from __future__ import annotations
 
+import logging
 import sqlite3
 from collections.abc import Iterable
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -17,11 +19,18 @@ from rainband.errors import Refused, StoreError
 from rainband.metrics.repeats import merge_repeat, repeat_key
 from rainband.records.events import Event
 
+log = logging.getLogger("rainband.nimbus")
+
 KEPT_S = 30 * 24 * 3600.0
 PER_KIND_MAX = 200  # of one name, so that a flood of errors does not displace its deploys
 BYTES_MAX = 64 * 1024 * 1024
 PAGE_BYTES = 4096
 CLEAN_S = 3600.0
+FILE = "events.db"
+DAMAGED_FILE = "events.db.damaged"
+FIX = f"Check the disk of Nimbus, and restart it. If that does not help, delete nimbus/{FILE} while it is stopped"
+DAMAGE_CODES = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_ERROR)
+SQLITE_ERRORS = (sqlite3.Error, UnicodeDecodeError)  # a message may quote the bytes of a damaged schema
 
 SCHEMA = (
     """CREATE TABLE IF NOT EXISTS events (
@@ -38,7 +47,8 @@ decode = msgspec.msgpack.Decoder(Event).decode
 class EventStore:
     """Stores events by the name of their topology. With `directory` = None, everything is in memory.
 
-    If the disk fails, only events are lost, and `trouble` has the reason.
+    If the disk fails, only events are lost, and `trouble` has the reason. A file that is damaged when it is opened, as
+    after a power cut, is set aside.
     """
 
     def __init__(self, directory: Path | None, bytes_max: int = BYTES_MAX) -> None:
@@ -50,11 +60,13 @@ class EventStore:
                 self._connection = sqlite3.connect(":memory:", isolation_level=None)
             else:
                 make_private(directory)
-                self._connection = open_database(directory / "events.db", synchronous="OFF")
+                if is_damaged(directory / FILE):
+                    set_aside(directory)
+                self._connection = open_database(directory / FILE, synchronous="OFF")
             self._connection.execute(f"PRAGMA max_page_count = {bytes_max // PAGE_BYTES}")
             for statement in SCHEMA:
                 self._connection.execute(statement)
-        except (sqlite3.Error, StoreError, Refused) as error:
+        except (*SQLITE_ERRORS, OSError, StoreError, Refused) as error:
             self._fail(error)
 
     def add(self, events: Iterable[Event], wall: float) -> None:
@@ -68,16 +80,19 @@ class EventStore:
                 self._cleaned_at = wall
                 self._execute("DELETE FROM events WHERE last_at < ?", wall - KEPT_S)
             self.trouble = ""
-        except sqlite3.Error as error:
+        except SQLITE_ERRORS as error:
             self._fail(error)
 
     def read(self, name: str, since: float, limit: int | None = None) -> list[Event]:
-        """Return the newest events of a name that lasted until `since`, oldest first."""
+        """Return the newest events of a name that lasted until `since`, oldest first. Raises StoreError."""
         return self._select("name = ? AND last_at >= ?", (name, since), limit)
 
     def read_earlier_errors(self, name: str, submitted_at: float, since: float) -> list[Event]:
         """Return the errors and deaths of all versions but the one that was submitted at that time, oldest first."""
-        events = self._select("name = ? AND submitted_at != ? AND last_at >= ?", (name, submitted_at, since))
+        try:
+            events = self._select("name = ? AND submitted_at != ? AND last_at >= ?", (name, submitted_at, since))
+        except StoreError:  # the current errors must still be shown
+            return []
         return [event for event in events if event.error is not None]
 
     def close(self) -> None:
@@ -86,12 +101,13 @@ class EventStore:
             self._connection = None
 
     def _select(self, condition: str, values: tuple[object, ...], limit: int | None = None) -> list[Event]:
+        if self._connection is None:
+            raise StoreError(self.trouble, FIX)
         order = f"ORDER BY at DESC, id DESC LIMIT {-1 if limit is None else limit}"
         try:
             rows = self._execute(f"SELECT event FROM events WHERE {condition} {order}", *values)
-        except sqlite3.Error as error:
-            self._fail(error)
-            return []
+        except SQLITE_ERRORS as error:
+            raise StoreError(f"cannot read the timeline: {error}", FIX) from error
         return [event for (stored,) in reversed(rows) if (event := self._decode(stored)) is not None]
 
     def _add_with_room(self, event: Event) -> None:
@@ -119,7 +135,9 @@ class EventStore:
         newest = "SELECT id, event FROM events WHERE name = ? AND kind = ? AND repeat_key = ? ORDER BY id DESC LIMIT 1"
         for row_id, stored in self._execute(newest, event.name, event.kind, key):
             earlier = self._decode(stored)
-            if earlier is not None and (merged := merge_repeat(earlier, event)) is not None:
+            if earlier is None or earlier.error is None:  # it is damaged
+                return False
+            if (merged := merge_repeat(earlier, event)) is not None:
                 update = "UPDATE events SET at = ?, last_at = ?, event = ? WHERE id = ?"
                 self._execute(update, merged.at, merged.last_at, encode(merged), row_id)
                 return True
@@ -131,9 +149,30 @@ class EventStore:
     def _decode(self, stored: bytes) -> Event | None:
         try:
             return decode(stored)
-        except msgspec.DecodeError as error:
+        except (msgspec.DecodeError, UnicodeDecodeError, TypeError) as error:
             self.trouble = f"cannot read a stored event: {error}"
             return None
 
     def _fail(self, error: Exception) -> None:
         self.trouble = f"cannot store the timeline: {error}"
+
+
+def is_damaged(path: Path) -> bool:
+    """Whether the file exists, and SQLite finds its content invalid. A full or faulty disk is no damage."""
+    if not path.exists():
+        return False
+    try:
+        with closing(sqlite3.connect(path)) as connection:
+            return bool(connection.execute("PRAGMA quick_check(1)").fetchone() != ("ok",))
+    except sqlite3.DatabaseError as error:
+        return getattr(error, "sqlite_errorcode", None) in DAMAGE_CODES
+    except UnicodeDecodeError:
+        return True
+
+
+def set_aside(directory: Path) -> None:
+    """Make room for a new file, and keep the damaged one for whoever wants to recover it."""
+    (directory / FILE).replace(directory / DAMAGED_FILE)
+    for suffix in ("-wal", "-shm"):
+        (directory / f"{FILE}{suffix}").unlink(missing_ok=True)
+    log.warning("%s was damaged, so the timelines start over; it is kept as %s", directory / FILE, DAMAGED_FILE)

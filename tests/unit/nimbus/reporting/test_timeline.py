@@ -7,7 +7,7 @@ from kit.clusters import WALL, beat, heartbeat, word_count
 from rainband.cluster.blobs import MemoryBlobs
 from rainband.cluster.event_store import KEPT_S, PER_KIND_MAX, EventStore
 from rainband.cluster.memory_store import MemoryStore
-from rainband.errors import TopologyNotFound
+from rainband.errors import StoreError, TopologyNotFound
 from rainband.metrics.repeats import CRASH_LOOP_GAP_S
 from rainband.nimbus.core import NimbusCore
 from rainband.nimbus.reporting.events import EventRecorder
@@ -200,9 +200,37 @@ def test_old_events_are_deleted():
     assert [event.at for event in store.read("wc", 0.0)] == [KEPT_S]
 
 
-def test_a_damaged_file_costs_only_the_timeline(tmp_path, caplog):
+def test_a_damaged_file_is_set_aside(tmp_path, caplog):
     (tmp_path / "events.db").write_bytes(b"not a database" * 100)
     cluster = Cluster(tmp_path)
     cluster.call(Deactivate("wc"))
-    assert cluster.events() == ()
+    assert [event.kind for event in cluster.events()] == ["submitted", "paused"]
+    assert (tmp_path / "events.db.damaged").read_bytes() == b"not a database" * 100
+    assert caplog.text.count("was damaged") == 1
+
+
+def test_a_file_that_cannot_be_opened_is_not_taken_for_an_empty_timeline(tmp_path, caplog):
+    (tmp_path / "events.db").mkdir()
+    cluster = Cluster(tmp_path)
+    cluster.call(Deactivate("wc"))
+    with pytest.raises(StoreError, match="cannot store the timeline"):
+        cluster.events()
+    assert cluster.earlier_errors() == ()
     assert caplog.text.count("cannot store the timeline") == 1
+
+
+@pytest.mark.parametrize(
+    ("original", "damaged"),
+    [(b"CREATE INDEX", b"CREATE \xffNDEX"), (b"\xa5error", b"\xa5errxr"), (b"Oops", b"O\xffps")],
+    ids=["schema", "field", "text"],
+)
+def test_a_wrong_byte_does_not_keep_new_events_out(tmp_path, original, damaged):
+    event = event_at(1.0, "worker_died", "")
+    store = EventStore(tmp_path)
+    store.add([event], 1.0)
+    store.close()
+    path = tmp_path / "events.db"
+    path.write_bytes(path.read_bytes().replace(original, damaged))
+    store = EventStore(tmp_path)
+    store.add([repeat := replace(event, at=2.0, last_at=2.0)], 2.0)
+    assert store.read("wc", 0.0)[-1] == repeat
