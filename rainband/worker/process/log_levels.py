@@ -10,11 +10,15 @@ from rainband.records.placement import LogLevelOverride
 from rainband.records.questions import CurrentLogLevel, SetLogLevel
 
 
+class OrderedLevel(int):
+    """A level that `loglevel` has set. Its identity tells it from the same level set by user code."""
+
+
 @dataclass(slots=True)
 class ChangedLogger:
     """A logger that has `level` in place of its `usual` one, `until` a monotonic time."""
 
-    level: int
+    level: OrderedLevel
     usual: int
     until: float
 
@@ -43,7 +47,7 @@ class LogLevels:
         """Restore the loggers whose time is over, and keep the others at their level."""
         for name, changed in list(self._changed.items()):
             logger = logging.getLogger(name)
-            if logger.level != changed.level:  # user code has set it since, as it does on import after a restart
+            if logger.level is not changed.level:  # user code has set it since, as it does on import after a restart
                 changed.usual = logger.level
                 logger.setLevel(changed.level)
             if now >= changed.until:
@@ -53,6 +57,7 @@ class LogLevels:
     def _apply(self, token: str, name: str, level: str, until: float) -> None:
         logger = logging.getLogger(name)
         usual = self._changed[name].usual if name in self._changed else logger.level
-        logger.setLevel(level)
-        self._changed[name] = ChangedLogger(logger.level, usual, until)
+        ordered = OrderedLevel(logging.getLevelNamesMapping()[level])
+        logger.setLevel(ordered)
+        self._changed[name] = ChangedLogger(ordered, usual, until)
         self._applied_tokens.add(token)

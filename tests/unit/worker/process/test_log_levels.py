@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import logging
 
+import pytest
+
 from rainband.records.placement import LogLevelOverride
 from rainband.records.questions import SetLogLevel
 from rainband.worker.process.log_levels import LogLevels
@@ -22,15 +24,16 @@ def test_a_logger_gets_its_own_level_back() -> None:
     assert levels.set(SetLogLevel("d", "DEBUG", 0.0, "shop.parse"), 201.0).level == "ERROR"
 
 
-def test_a_new_process_gets_the_level_for_the_rest_of_its_time():
-    logger, levels = logging.getLogger("shop.restarted"), LogLevels()
-    overrides = {"shop.restarted": LogLevelOverride("a", "DEBUG", until=1030.0)}
+@pytest.mark.parametrize("in_code", [logging.WARNING, logging.DEBUG])
+def test_a_new_process_gets_the_level_for_the_rest_of_its_time(in_code):
+    logger, levels = logging.getLogger(f"shop.restarted{in_code}"), LogLevels()
+    overrides = {logger.name: LogLevelOverride("a", "DEBUG", until=1030.0)}
     levels.follow(overrides, now=0.0, wall=1000.0)
-    logger.setLevel("WARNING")  # as user code does when it is imported
+    logger.setLevel(in_code)  # as user code does when it is imported
     levels.enforce(29.0)
     assert logger.level == logging.DEBUG
     levels.enforce(30.0)
-    assert logger.level == logging.WARNING
+    assert logger.level == in_code
 
 
 def test_the_clock_of_nimbus_does_not_shorten_an_order_that_came_directly():
