@@ -27,6 +27,7 @@ from rainband.models import TYPED_DICT, ModelRow, family_of, has_remainder, with
 from rainband.state.input_copies import copy_input
 from rainband.state.values import deep_copied, same
 
+INSPECTED_ROWS = 100  # of each decoder, for ORIGINAL_IN_ROW
 UNSPELLED = (
     "pydantic reads the field '{field}' without this source's spelling of numbers and dates, so 1.250 is 1.25. Parse "
     "the text in its validator, use an 'after' validator, or remove the model's own __init__ or model_validate"
@@ -35,6 +36,10 @@ ORIGINAL_CARRIED = (
     "the rows of {model} carry the original value of its field '{field}', so checkpoints and dead letters store it. "
     "A hook changes that field, and has to run again for an attribute that is large, shared or not serializable. "
     "If the value is a secret, make that attribute in a cached_property"
+)
+ORIGINAL_IN_ROW = (
+    "a hook of {model} replaces its field '{field}', but the rows keep the original value, so checkpoints and dead "
+    "letters store it. If it is a secret, pass of={model} to the spout instead of source()"
 )
 
 
@@ -175,6 +180,7 @@ class CheckRun(ModelRun):
         self.reads_records = fields.record_use.reads_records
         self.decided_names = tuple(fields.of_model.types) if self.reads_records else ()
         self.has_remainder = fields.options.has_remainder
+        self.rows_to_inspect = INSPECTED_ROWS if self.has_remainder else 0
 
     def make_row(self, row: Row) -> Row:
         reading.has_respelled = False
@@ -190,8 +196,22 @@ class CheckRun(ModelRun):
         values = dict(zip(self.fields.names, row, strict=True))
         for name in self.decided_names:
             values[name] = getattr(made, name)
+        if self.rows_to_inspect:
+            self.rows_to_inspect -= 1
+            self._report_replaced_texts(made, values)
         remainder = self._write_remainder(made, values) if self.has_remainder else None
         return with_remainder(tuple(values.values()), remainder)
+
+    def _report_replaced_texts(self, made: Any, values: dict[str, Any]) -> None:
+        """Name the fields that a hook may have redacted. Another case or fewer spaces hide nothing."""
+        writer = writer_of(self.model)
+        before_hooks = (reading.before_hooks or {}) if self.fields.is_pydantic else values
+        for name in sorted(writer.unconverted.intersection(before_hooks)):
+            original, result = values.get(name), getattr(made, name, None)
+            if type(original) is not str or type(result) is not str or result == before_hooks[name]:
+                continue
+            if original.strip().casefold() not in result.casefold():
+                self.fields.options.notices.report(ORIGINAL_IN_ROW, self.model, name)
 
     def _write_remainder(self, made: Any, values: dict[str, Any]) -> str | bytes:
         is_input = not (self.reads_records or reading.has_respelled)

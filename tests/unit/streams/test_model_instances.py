@@ -471,6 +471,14 @@ def test_a_notice_names_a_field_whose_original_value_is_carried(model, make_attr
     assert "original value of its field 'card'" in notice.error
 
 
+@pytest.mark.parametrize("model", [Payment, PrivatePayment])
+def test_a_notice_names_a_redacted_field_that_the_row_itself_keeps(model):
+    FLAGS["make"] = lambda payment: None
+    spout = IterableSpout([{"card": CARD, "tags": []}] * ROWS, outputs=["card", "tags"])
+    (notice,) = run(lambda _: spout, lambda stream, name: stream.map(lambda _: None), [model])
+    assert "replaces its field 'card', but the rows keep the original value" in notice.error
+
+
 @dataclass
 class Doubled:
     count: int
