@@ -306,6 +306,7 @@ class SimKeeper(ZooKeeperConnection):
         self.clock = self.actor = clock
         self.place = ZooKeeperAddress(ADDRESS, "/sim")
         self._closed = False
+        self._rejections = {}
 
     @property
     def session_s(self) -> float:  # type: ignore[override]
