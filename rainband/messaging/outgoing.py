@@ -26,6 +26,8 @@ from rainband.messaging.sockets import Socket, endpoint, split_address, split_en
 HOST_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]*")
 RETRY_S = 0.5  # between the lookups of a name that is not reached
 REFRESH_S = 10.0  # and of one that is, because its old address may now belong to another host
+IDLE_S = 10.0  # after so long without `follow`, libzmq may have reconnected to an address that the name has left
+CONFIRM_S = 0.25  # how long such a connection then waits for a lookup to confirm it
 
 
 def is_ip_address(host: str) -> bool:
@@ -49,6 +51,12 @@ class NamedPeer:
     port: int
     ip: str = ""  # to which its socket connects, if any
     rivals: dict[str, Socket] = field(default_factory=dict)  # by IP address
+    followed_at: float = inf
+    resumed_at: float = -inf  # when it was last followed after being idle
+
+    def awaits_confirmation(self, now: float) -> bool:
+        """Whether it was idle until just now, and no lookup has confirmed its address since."""
+        return now - self.resumed_at < CONFIRM_S and (self.host.is_pending or self.ip not in self.host.addresses)
 
 
 class OutgoingSockets:
@@ -85,13 +93,17 @@ class OutgoingSockets:
         An open connection is given up only for another one, and only if the name no longer has its address.
         """
         peer = self.named.get(address)
-        if peer is not None:
-            with suppress(zmq.ZMQError):  # no file descriptor is free, and the caller will ask again
-                self._follow(address, peer)
-        return is_ready(self.sockets[address])
-
-    def _follow(self, address: str, peer: NamedPeer) -> None:
+        if peer is None:
+            return is_ready(self.sockets[address])
         now = self._clock.now()
+        if now - peer.followed_at >= IDLE_S:
+            peer.resumed_at = now
+        peer.followed_at = now
+        with suppress(zmq.ZMQError):  # no file descriptor is free, and the caller will ask again
+            self._follow(address, peer, now)
+        return is_ready(self.sockets[address]) and not peer.awaits_confirmation(now)
+
+    def _follow(self, address: str, peer: NamedPeer, now: float) -> None:
         is_reached = is_ready(self.sockets[address])
         self._resolver.refresh(peer.host, REFRESH_S if is_reached else RETRY_S)
         ips = peer.host.addresses

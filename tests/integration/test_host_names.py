@@ -144,6 +144,24 @@ def test_a_client_follows_a_name_that_moves(dns, monkeypatch):
                 wait(lambda: ask(client) == "127.0.0.1")
 
 
+@pytest.mark.skipif(os.uname().sysname != "Linux", reason="only Linux has all of 127.0.0.0/8")
+def test_a_call_waits_for_the_slow_lookup_of_a_name_that_has_moved(dns, monkeypatch):
+    dns.names["slow"] = ["127.0.0.1"]
+    dns.released.set()
+    with ExitStack() as first:
+        port = first.enter_context(serve())
+        with serve("127.0.0.2", port), closing(RpcClient(f"slow:{port}", 30)) as client:
+            assert client.call(GetCluster()) == Done("127.0.0.1")
+            wait(lambda: not list_lookup_threads())
+            dns.released.clear()
+            dns.names["slow"] = ["127.0.0.2"]
+            first.close()
+            wait(lambda: not client._list_connected(list(client.seeds)))
+            monkeypatch.setattr(rpc, "REFUSED_S", 0.01)
+            threading.Timer(0.3, dns.released.set).start()
+            assert client.call(GetCluster()) == Done("127.0.0.2")
+
+
 def test_a_restarted_nimbus_is_reached_while_the_name_servers_are_down(dns):
     dns.names["nimbus"] = ["127.0.0.1"]
     with ExitStack() as first:

@@ -6,7 +6,7 @@ import pytest
 import zmq
 
 from rainband.clock import VirtualClock
-from rainband.messaging.outgoing import REFRESH_S, RETRY_S, OutgoingSockets
+from rainband.messaging.outgoing import CONFIRM_S, IDLE_S, REFRESH_S, RETRY_S, OutgoingSockets
 from rainband.messaging.resolver import HostName
 
 NAME = "peer:9"
@@ -76,6 +76,25 @@ def test_all_addresses_race_and_the_first_wins_a_tie(world, ready, winner):
     assert world.follow("") == (False, "")
     assert world.follow("abc") == (False, "abc")
     assert world.follow("abc", ready) == (True, winner)
+
+
+def test_after_an_idle_time_the_address_that_a_name_has_left_is_not_used(world):
+    assert world.follow("a", ready="a") == (True, "a")
+    world.clock.advance(IDLE_S)
+    world.host.is_pending = True
+    assert world.follow("a", ready="a") == (False, "a")
+    world.host.is_pending = False
+    assert world.follow("b", ready="a") == (False, "ab")
+    assert world.follow("b", ready="ab") == (True, "b")
+
+
+def test_after_an_idle_time_a_slow_lookup_delays_a_connection_only_briefly(world):
+    world.follow("a", ready="a")
+    world.clock.advance(IDLE_S)
+    world.host.is_pending = True
+    assert world.follow("a", ready="a") == (False, "a")
+    world.clock.advance(CONFIRM_S)
+    assert world.follow("a", ready="a") == (True, "a")
 
 
 def test_a_full_socket_keeps_its_queue_for_a_while(world):
