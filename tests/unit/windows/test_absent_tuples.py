@@ -7,7 +7,7 @@ import pytest
 
 from rainband import Sessions, Sliding, TopologyBuilder, Tumbling, WindowedBolt, run_topology
 from rainband.sources import IterableSpout
-from rainband.windows.absent_tuples import AbsentTuples
+from rainband.topology.absent_tuples import AbsentTuples
 
 
 class Size(WindowedBolt):
@@ -40,6 +40,16 @@ def test_only_a_bolt_with_execute_gets_the_notice(window):
     sizes, (notice,) = run(SizeWithExecute(window))
     assert sizes == {(0,)}
     assert "window.tuples is always empty, because SizeWithExecute defines execute" in notice
+
+
+def test_they_can_be_emitted():
+    class Forward(SizeWithExecute):
+        def execute_window(self, window):
+            self.emit([window.tuples])
+
+    emitted, (notice,) = run(Forward(Tumbling(60)))
+    assert emitted == {((),)}
+    assert "window.tuples is always empty" in notice
 
 
 @pytest.mark.parametrize(
