@@ -15,7 +15,8 @@ from rainband.topology.tick_buffers import COLLECTS, HOUSEKEEPING, find_reachabl
 ROW_CALLBACKS = ("execute", "execute_batch")
 FILLS = COLLECTS | {"setdefault", "insert"}
 REMOVES = frozenset(["pop", "popleft", "popitem", "clear", "get_nowait"])
-HARMLESS = re.compile(r"print|next|iter|range|isinstance|.*\.(get|move_to_end|warning|inc|observe)")
+HARMLESS = re.compile(r"next|iter|range|isinstance|.*\.(get|move_to_end)")
+REPORTS = re.compile(r"print|.*\.(debug|info|warning|inc|observe)")  # whatever their arguments compute
 Methods = dict[str, ast.FunctionDef | ast.AsyncFunctionDef]
 
 
@@ -56,22 +57,23 @@ def acks_at_once(members: Mapping[str, object]) -> bool:
 
 
 class AttributeUse:
-    """What one method does with an attribute. `variables` are those whose values come from it."""
+    """What one method does with an attribute. `variables` have values from it, and `aliases` stand for all of it."""
 
     def __init__(self, name: str, method: ast.AST) -> None:
         self.name = name
         self.nodes = list(ast.walk(method))
         self.variables: set[str] = set()
+        self.aliases: set[str] = set()
+        self.popped: set[str] = set()
         bindings = sorted(_list_bindings(method), key=lambda binding: binding[0].lineno)
         for target, value in bindings:
-            if self.is_read_by(value):
+            choices = _list_choices(value)
+            if self.is_read_by(value) and not isinstance(value, ast.Await):  # a shared request is no row
                 self.variables |= _names_bound_by(target)
-        self.popped = {
-            variable
-            for target, value in bindings
-            if isinstance(value, ast.Call) and ast.unparse(value.func) == f"{name}.pop"
-            for variable in _names_bound_by(target)
-        }
+            if any(ast.unparse(choice) == name for choice in choices):
+                self.aliases |= _names_bound_by(target)
+            if any(self._is_call_of(choice, REMOVES) for choice in choices):
+                self.popped |= _names_bound_by(target)
 
     def is_read_by(self, expression: ast.AST) -> bool:
         return any(ast.unparse(node) in (self.name, *self.variables) for node in _list_references(expression))
@@ -80,19 +82,33 @@ class AttributeUse:
         return any(self.is_read_by(target) for target in self._list_filled())
 
     def puts_back(self) -> bool:
-        """Whether it stores what it has just removed, unchanged, as an LRU cache does."""
+        """Whether it stores what it has just removed, unchanged, as an LRU cache or a pool does."""
         unchanged = self.popped - {ast.unparse(target) for target in self._list_filled()}
-        stores = [node for node in self.nodes if isinstance(node, ast.Assign)]
-        return any(_attribute_of(store.targets[0]) and ast.unparse(store.value) in unchanged for store in stores)
+        stored: list[ast.expr] = []
+        for node in self.nodes:
+            if isinstance(node, ast.Assign) and _attribute_of(node.targets[0]):
+                stored.append(node.value)
+            elif isinstance(node, ast.Call) and self._is_call_of(node, COLLECTS):
+                stored += node.args
+        return any(ast.unparse(value) in unchanged for value in stored)
 
     def drains(self) -> bool:
         """Whether one block of statements both removes contents and passes them on."""
-        blocks = [getattr(node, part, None) for node in self.nodes for part in ("body", "orelse", "finalbody")]
-        for block in [block for block in blocks if isinstance(block, list)]:
-            if any(map(self._removes, block)):
-                if any(self._passes_on(node) for statement in block for node in ast.walk(statement)):
-                    return True
+        for block in _list_blocks(self.nodes):
+            for index, statement in enumerate(block):
+                if self._removes(statement):
+                    before = [earlier for earlier in block[:index] if not _returns_early(earlier)]
+                    if any(map(self._passes_on, before + block[index:])):
+                        return True
         return False
+
+    def _is_call_of(self, node: ast.AST, methods: frozenset[str]) -> bool:
+        if not isinstance(node, ast.Call) or not isinstance(node.func, ast.Attribute):
+            return False
+        return node.func.attr in methods and ast.unparse(node.func.value) == self.name
+
+    def _is_part(self, node: ast.Attribute | ast.Subscript) -> bool:
+        return _attribute_of(node) == self.name or ast.unparse(node.value) in self.aliases
 
     def _list_filled(self) -> Iterator[ast.expr]:
         for node in self.nodes:
@@ -109,17 +125,23 @@ class AttributeUse:
         if header is None and hasattr(statement, "body"):
             return False
         for node in ast.walk(header or statement):
-            if isinstance(node, ast.Attribute) and node.attr in REMOVES and _attribute_of(node) == self.name:
+            if isinstance(node, ast.Attribute) and node.attr in REMOVES and self._is_part(node):
                 return True
-            if isinstance(node, ast.Subscript) and isinstance(node.ctx, ast.Del) and _attribute_of(node) == self.name:
+            if isinstance(node, ast.Subscript) and isinstance(node.ctx, ast.Del) and self._is_part(node):
                 return True
         return _resets(statement, self.name)
 
     def _passes_on(self, node: ast.AST) -> bool:
         if isinstance(node, ast.Return) and node.value is not None:
             return self.is_read_by(node.value)
-        if not isinstance(node, ast.Call):
-            return False
+        if isinstance(node, ast.Call):
+            if REPORTS.fullmatch(ast.unparse(node.func)):
+                return False
+            if self._receives_contents(node):
+                return True
+        return any(map(self._passes_on, ast.iter_child_nodes(node)))
+
+    def _receives_contents(self, node: ast.Call) -> bool:
         callee = ast.unparse(node.func)
         if HOUSEKEEPING.fullmatch(callee) or HARMLESS.fullmatch(callee) or self.is_read_by(node.func):
             return False
@@ -160,6 +182,31 @@ def _list_bindings(method: ast.AST) -> Iterator[tuple[ast.expr, ast.expr]]:
             yield node.target, node.value
         elif isinstance(node, ast.For | ast.comprehension):
             yield node.target, node.iter
+
+
+def _list_choices(value: ast.expr) -> list[ast.expr]:
+    """Return the expressions that an assignment may bind as they are."""
+    if isinstance(value, ast.IfExp):
+        return _list_choices(value.body) + _list_choices(value.orelse)
+    if isinstance(value, ast.Tuple):
+        return [choice for item in value.elts for choice in _list_choices(item)]
+    return [value]
+
+
+def _list_blocks(nodes: list[ast.AST]) -> Iterator[list[ast.stmt]]:
+    """Yield the lists of statements that run together."""
+    for node in nodes:
+        if isinstance(node, ast.Try):
+            yield node.body + node.orelse + node.finalbody
+            continue
+        for part in ("body", "orelse"):
+            block = getattr(node, part, None)
+            if isinstance(block, list):
+                yield block
+
+
+def _returns_early(statement: ast.stmt) -> bool:
+    return isinstance(statement, ast.If) and not statement.orelse and isinstance(statement.body[-1], ast.Return)
 
 
 def _names_bound_by(target: ast.expr) -> set[str]:

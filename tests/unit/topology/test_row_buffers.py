@@ -61,6 +61,25 @@ class Inserts(Bolt):
         self.rows.clear()
 
 
+class ClearsInFinally(Bolt):
+    def execute(self, tup):
+        self.rows.append(tup.values)
+        if len(self.rows) >= 100:
+            try:
+                self.database.insert(self.rows)
+            finally:
+                self.rows = []
+
+
+class JoinsThroughVariables(Bolt):
+    def execute(self, tup):
+        mine, other = (self.left, self.right) if tup.component == "left" else (self.right, self.left)
+        if tup["n"] in other:
+            self.emit([other.pop(tup["n"]), tup])
+        else:
+            mine[tup["n"]] = tup
+
+
 class AcksAndBatches(Batches, ManualBolt):
     def execute(self, tup):
         self.rows.append(tup["n"])
@@ -170,6 +189,43 @@ class UsesScratchSpace(Bolt):
         self.rows = []
 
 
+class ReturnsFreshEntries(ClearsWhenFull):
+    def look_up(self, key):
+        if key in self.cache:
+            entry = self.cache[key]
+            if not entry.is_old():
+                return entry
+            del self.cache[key]
+        entry = self.cache[key] = self.service.fetch(key)
+        return entry
+
+
+class LogsProgress(Bolt):
+    def execute(self, tup):
+        size = len(tup["n"])
+        self.size += size
+        if self.size > 1e6:
+            print(f"read {round(self.size / 1e6)} MB")
+            self.size = 0
+        self.emit(tup.values)
+
+
+class PoolsConnections(Bolt):
+    def execute(self, tup):
+        connection = self.pool.pop() if self.pool else self.service.connect()
+        self.emit([self.service.fetch(connection, tup["n"])])
+        self.pool.append(connection)
+
+
+class SharesRequests(Bolt):
+    async def execute(self, tup):
+        if tup["n"] not in self.requests:
+            self.requests[tup["n"]] = self.service.start(tup["n"])
+        value = await self.requests[tup["n"]]
+        self.requests.pop(tup["n"], None)
+        self.emit([value])
+
+
 def warnings_for(bolt, has_sink):
     builder = TopologyBuilder("t")
     builder.set_spout("rows", ReliableNumbers(1))
@@ -189,6 +245,8 @@ def warnings_for(bolt, has_sink):
         (JoinsByDel, "in self.sides"),
         (Batches, "in self.rows"),
         (Inserts, "in self.rows"),
+        (ClearsInFinally, "in self.rows"),
+        (JoinsThroughVariables, "in self.left"),
         (AcksAndBatches, "in self.rows"),
         (AcksAndTicks, "for tick()"),
     ],
@@ -201,7 +259,20 @@ def test_acked_rows_in_an_attribute_get_a_warning_in_a_stateful_topology(kind, p
 
 @pytest.mark.parametrize(
     "kind",
-    [Holds, HoldsForTicks, EvictsOldest, ClearsWhenFull, MovesToTheEnd, Expires, RefillsWhenFull, UsesScratchSpace],
+    [
+        Holds,
+        HoldsForTicks,
+        EvictsOldest,
+        ClearsWhenFull,
+        MovesToTheEnd,
+        Expires,
+        RefillsWhenFull,
+        UsesScratchSpace,
+        ReturnsFreshEntries,
+        LogsProgress,
+        PoolsConnections,
+        SharesRequests,
+    ],
 )
 def test_held_tuples_and_caches_get_none(kind):
     assert warnings_for(kind(), has_sink=True) == []
