@@ -34,6 +34,7 @@ class HeldTuple:
         self.emitted_by: i64 = NOBODY
         self.retry: FailedWork | None = None
         self.is_finished = False
+        self.has_timed_out = False
         self.serial: i64 = 0  # among those of its task, once it has outlasted a call
         self.since = 0.0
         self.deadline = NEVER
@@ -89,6 +90,9 @@ class DeliveryStack:
     def clear(self) -> None:
         while self.size > 0:
             self.pop()
+
+    def to_list(self) -> list[Delivery]:
+        return [delivery for delivery in self.slots if delivery is not None]
 
     def list_trees(self) -> list[Tree]:
         """The trees of its tuples, without immediate repeats."""

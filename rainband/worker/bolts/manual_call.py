@@ -2,6 +2,7 @@
 
 Nothing can roll back the bolt's attributes. So after a timeout or a raise, it may have two copies of a tuple, and emit
 for both. The first copy for which a call emits and acks finishes the tuple, and emits for the other one are dropped.
+A summary of both copies cannot be dropped alone, so after a raise its whole call is taken back: see `must_be_redone`.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from mypy_extensions import i64
 
 from rainband.acker.tree import Tree, TreeGroup, anchor_of_all
 from rainband.topology.tuples import CLOSED, Tuple
-from rainband.worker.bolts.held_tuples import NEVER, NOBODY, Delivery, DeliveryStack, HeldTuples, anchor_tree
+from rainband.worker.bolts.held_tuples import NEVER, NOBODY, Delivery, DeliveryStack, HeldTuple, HeldTuples, anchor_tree
 from rainband.worker.flow.emitters import Anchors, checked_anchor, checked_anchors, not_a_tuple
 from rainband.worker.flow.transaction_emitter import TransactionEmitter
 
@@ -47,6 +48,9 @@ class ManualCall:
         self.anchored = DeliveryStack()
         self.acked = DeliveryStack()
         self.failed: list[Delivery] = []
+        self.acked_retries: list[Delivery] = []  # those of `acked` whose tuples may have several copies
+        self.repeats: list[Delivery] = []  # anchors of emits, although another copy or a dead letter stands for them
+        self.has_dropped_emit = False
         self.groups: list[TreeGroup] = []  # held until the emits are sent
         self.has_unanchored_emit = False
         self.has_timed_anchor = False  # the current emit
@@ -86,6 +90,8 @@ class ManualCall:
             assert isinstance(tup, Tuple)
             delivery.acked = tup
             self.acked.push(delivery)
+            if delivery.held.number > 0:
+                self.acked_retries.append(delivery)
 
     def fail(self, tup: object) -> None:
         delivery = self.close(tup)
@@ -137,6 +143,8 @@ class ManualCall:
                 emitter.origin = self.join_trees(self.anchors.list_trees())
             if emitter.origin is not None and emitter.origin is not self.tree:
                 emitter.at_once = False  # which would use the tree of the call
+        if self.is_repeat:
+            self.has_dropped_emit = True
         return not self.is_repeat
 
     def add_anchor(self, tup: Tuple) -> None:
@@ -169,12 +177,45 @@ class ManualCall:
             delivery = self.anchors.pop()
             held = delivery.held
             if held.is_finished or delivery.is_repeat:
-                self.notify(HAS_COPIES)
+                self.repeats.append(delivery)
             if held.emitted_by == NOBODY:
                 held.emitted_by = delivery.number
                 self.anchored.push(delivery)
 
     # The end of the call
+
+    def list_surplus_copies(self) -> list[Delivery]:
+        """The acked copies of tuples for which another copy counts, in this call or an earlier one."""
+        surplus: list[Delivery] = []
+        seen: set[HeldTuple] = set()
+        for delivery in self.acked_retries:
+            if delivery.held in seen or delivery.is_repeat:
+                surplus.append(delivery)
+            seen.add(delivery.held)
+        return surplus
+
+    def must_be_redone(self) -> bool:
+        """Whether the emits count a tuple twice, because the bolt has kept a copy of it in a call that raised.
+
+        It has now acked that copy, so it gets the other tuples right if they come again. Timeouts would leave new
+        copies each time, so these only get a notice.
+        """
+        if not self.acked_retries:
+            return False
+        if self.has_unanchored_emit:
+            counted_twice = self.list_surplus_copies()
+        elif self.has_dropped_emit and self.anchored.size == 0:  # its only emit may be the result of other tuples too
+            return bool(self.list_surplus_copies())
+        else:
+            counted_twice = [delivery for delivery in self.repeats if delivery.acked is not None and delivery.is_repeat]
+        return any(not delivery.held.has_timed_out for delivery in counted_twice)
+
+    def may_hide_a_copy(self) -> bool:
+        """Whether it has acked a surplus copy that may be in a summary, although that is not anchored to it."""
+        if not self.acked_retries or self.anchored.size == 0:
+            return False
+        is_each_tuple_anchored = all(delivery.held.emitted_by != NOBODY for delivery in self.acked.to_list())
+        return not is_each_tuple_anchored and bool(self.list_surplus_copies())
 
     def commit(self, holds_tuples: bool) -> None:
         """Send the emits. The caller finishes the `acked` tuples, which hold their trees until then."""
@@ -185,6 +226,8 @@ class ManualCall:
                 self.notify(EMITS_APART)
             if self.tree is None:
                 self.tree = self.join_trees(self.acked.list_trees())
+        if self.repeats or self.may_hide_a_copy():
+            self.notify(HAS_COPIES)
         emitter.send(self.tree)
         while self.anchored.size > 0:
             delivery = self.anchored.pop()
@@ -207,6 +250,10 @@ class ManualCall:
 
     def end(self) -> None:
         self.has_unanchored_emit = False
+        self.has_dropped_emit = False
+        if self.acked_retries or self.repeats:
+            self.acked_retries = []
+            self.repeats = []
         self.tree = None
         self.emitter.origin = None
         while self.groups:

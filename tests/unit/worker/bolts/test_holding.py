@@ -292,6 +292,63 @@ def test_the_emits_and_acks_of_a_call_that_raises_do_not_count(cluster, bolt):
     assert (written(), letters_of(running)) == (list(range(10)), [])
 
 
+class Sums(Ticking):
+    """Keeps its batch if the flush raises, so the retry adds a second copy of the last tuple."""
+
+    def __init__(self, anchors):
+        super().__init__(4)
+        self.anchors = anchors
+
+    def flush(self):
+        if self.batch:
+            self.raise_once()
+            self.emit([sum(tup["n"] for tup in self.batch)], anchors=self.batch[self.anchors])
+        for tup in self.batch:
+            self.ack(tup)
+        self.batch = []
+
+
+@pytest.mark.parametrize("anchors", [slice(None), slice(0)], ids=["anchored", "unanchored"])
+def test_a_summary_counts_a_tuple_once_that_the_bolt_has_kept_in_a_raise(cluster, anchors):
+    Outside.limit = 4
+    running = cluster.submit(chain(Sums(anchors), end=4))
+    running.wait_drained(60)
+    assert (written(), letters_of(running)) == ([0 + 1 + 2 + 3], [])
+    assert "count that tuple twice" not in reports_of(running)
+
+
+@pytest.mark.parametrize("anchors", [slice(None), slice(0), slice(1)], ids=["anchored", "unanchored", "to the first"])
+def test_an_ack_of_the_kept_copy_cancels_the_retry(cluster, anchors):
+    running = cluster.submit(chain(Sums(anchors), end=10))
+    running.wait_drained(60)
+    assert sum(written()) == sum(range(10))
+
+
+class KeepsABadRow(Sums):
+    max_retries = 0
+
+    def execute(self, tup):
+        self.batch.append(tup)
+        if tup["n"] == 7:
+            raise ValueError("a bad row")
+
+    def raise_once(self):
+        pass
+
+
+@pytest.mark.parametrize("anchors", [slice(None), slice(-1, None)], ids=["anchored", "to the bad row"])
+def test_a_dead_letter_is_not_also_in_a_summary(cluster, anchors):
+    running = cluster.submit(chain(KeepsABadRow(anchors), end=8))
+    running.wait_drained(60)
+    assert (sum(written()), letters_of(running)) == (sum(range(7)), [7])
+
+
+def test_a_summary_that_is_anchored_to_only_one_of_its_inputs_gets_a_notice_instead(cluster):
+    running = cluster.submit(chain(Sums(slice(1)), end=4))
+    running.wait_drained(60)
+    assert "count that tuple twice" in reports_of(running)
+
+
 class SkipsSeenRows(Batcher):
     """Emits for the first copy of a tuple, and only acks the second."""
 
