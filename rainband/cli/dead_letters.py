@@ -159,9 +159,9 @@ def discard_letters(running: Running, component: str | None, ids: tuple[str, ...
     if not yes and sys.stdin.isatty():
         stored = running.dead_letters(component=component, limit=1, newest=True)
         until = stored.letters[-1].id if stored.letters else ""
-        count = len(set(ids)) or stored.kept
+        count = len(set(ids)) or stored.kept - stored.of_others
         question = f"Permanently delete {counted(count, 'dead letter')} of {component or running.name}?"
-        if stored.letters and not click.confirm(question, err=True):
+        if count and not click.confirm(question, err=True):
             print_result(as_json, {"discarded": 0}, "nothing was discarded")
             return
     count = running.discard_dead_letters(component, ids=ids or None, until=until).discarded

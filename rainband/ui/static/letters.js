@@ -113,8 +113,9 @@ export class LettersPage {
 
   discardDialog() {
     const { chosen, scope, stored, busy, failed = stored?.failed } = this.discarding;
-    const size = chosen ? 1 : stored.found?.kept;
-    const order = chosen ? { ids: [chosen.id] } : { ...scope, until: stored.found?.letters[0]?.id };
+    const found = stored?.found;
+    const size = chosen ? 1 : (found ? found.kept - found.of_others : undefined);
+    const order = chosen ? { ids: [chosen.id] } : { ...scope, until: found?.letters[0]?.id };
     const selection = chosen ? ` --id ${chosen.id}` : this.component && ` --component ${this.component}`;
     return h("dialog", { key: "discard", ref: (element) => element.showModal(), onclose: () => this.showDiscard(null), "aria-label": "Discard dead letters" },
       h("h2", null, `Discard ${size === undefined ? "dead letters" : count(size, "dead letter")}`),

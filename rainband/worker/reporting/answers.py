@@ -29,7 +29,8 @@ def answer_to(question: object, worker: Worker, now: float) -> Answer | None:
         return worker.replays.answer(question)
     if isinstance(question, DiscardLetters) and is_restored:
         stores = [local_task.letters for local_task in worker.wiring.tasks.values()]
-        return discard_letters(question, stores, has_write_failed=worker.lifecycle.saver.write_error is not None)
+        has_write_failed = worker.lifecycle.saver.write_error is not None
+        return discard_letters(question, stores, worker.plan, has_write_failed)
     if isinstance(question, AskProbe) and is_restored:
         return worker.probes.answer(question, now)
     if isinstance(question, AskSinkRows) and is_restored:

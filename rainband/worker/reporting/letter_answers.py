@@ -69,10 +69,11 @@ class LetterAnswers:
         kind = LATE if question.late else DEAD_LETTERS
         stores = {task: local.letters.kept[kind] for task, local in self.tasks.items() if local.letters.kept[kind]}
         counts: Counter[str] = Counter()
+        of_others = 0
         groups = LetterGroups() if question.by_error else None
         listing = self.listings.get((kind, question.component))
         if listing is None or not question.after or listing.tasks != self.tasks.keys():
-            ids, counts = yield from sorted_ids(stores.values(), question.component, plan, groups)
+            ids, counts, of_others = yield from sorted_ids(stores.values(), question.component, plan, groups)
             listing = self.listings[kind, question.component] = Listing(ids, frozenset(self.tasks))
         listing.used_at = now
         letters: list[StoredLetter] = []
@@ -101,7 +102,14 @@ class LetterAnswers:
             room -= len(msgspec.msgpack.encode(letters[-1]))
         kept = {} if question.after else dict(counts)
         yield LettersFound(
-            question.token, tuple(letters), has_more, kept, question.newest, tuple(largest), can_discard=True
+            token=question.token,
+            letters=tuple(letters),
+            has_more=has_more,
+            kept=kept,
+            newest=question.newest,
+            groups=tuple(largest),
+            can_discard=True,
+            of_others=of_others,
         )
 
     def forget_unused(self, now: float) -> None:
@@ -111,9 +119,12 @@ class LetterAnswers:
 
 def sorted_ids(
     stores: Iterable[Mapping[str, bytes]], component: str, plan: Plan, groups: LetterGroups | None
-) -> Generator[None, None, tuple[list[str], Counter[str]]]:
-    """The ids of the letters of one component, or with '' of all, and their number by component. Fills `groups`."""
+) -> Generator[None, None, tuple[list[str], Counter[str], int]]:
+    """The ids of the letters of one component, or with '' of all, their number by component, and how many of them
+    other components have failed. Fills `groups`.
+    """
     ids = []
+    of_others = 0
     counts: Counter[str] = Counter()
     # The stores may change whenever this yields.
     for number, data in enumerate([data for store in stores for data in store.values()], 1):
@@ -121,16 +132,14 @@ def sorted_ids(
         if not component or letter.concerns(component):
             ids.append(letter.id)
             counts[letter.component] += 1
+            failed_in = letter.failed_in(plan)
+            if component and failed_in != component:
+                of_others += 1
             if groups is not None:
-                groups.add(letter, failed_in(letter, plan))
+                groups.add(letter, failed_in)
         if number % STEP_LETTERS == 0:
             yield
-    return sorted(ids), counts
-
-
-def failed_in(letter: KeptLetter, plan: Plan) -> str:
-    """The component that could not process it. Without state, a spout keeps the rows that bolts have failed."""
-    return letter.component if plan.has_state else letter.consumer or letter.component
+    return sorted(ids), counts, of_others
 
 
 def ids_after(ids: list[str], last: str, newest_first: bool) -> Iterator[str]:
@@ -163,7 +172,7 @@ def shown(kept: KeptLetter, task: int, plan: Plan, masked: Collection[str]) -> S
     origin = kept.origin or (f"{kept.source}/{kept.stream}" if kept.stream else f"a window or timer of {kept.source}")
     needed_s = None if kept.late_by_s is None else kept.lateness_s + kept.late_by_s
     return StoredLetter(
-        kept.id, kept.at, failed_in(kept, plan), task, error, kept.source, kept.stream, origin, values, kept.retries,
+        kept.id, kept.at, kept.failed_in(plan), task, error, kept.source, kept.stream, origin, values, kept.retries,
         kept.time, state, needed_s is not None, needed_s,
     )  # fmt: skip
 
