@@ -11,6 +11,7 @@ from rainband.checkpoints.mapping import StateMapping
 from rainband.errors import Refused
 from rainband.groupings.specs import ALL, FIELDS, GLOBAL
 from rainband.topology.plan import InputPlan, Plan
+from rainband.topology.whole_rows import refitted
 from rainband.worker.letters.kept import KeptLetter, decode_letter, encode_letter
 from rainband.worker.letters.letter import Letter
 from rainband.worker.letters.store import Change
@@ -31,14 +32,15 @@ def input_for(letter: Letter, plan: Plan, bolt: str) -> tuple[InputPlan, tuple[s
 def row_for(letter: Letter, fields: tuple[str, ...]) -> tuple[object, ...]:
     """The values of a letter for a stream with these fields. Raises Refused if they have nothing in common.
 
-    A field is found by its name, or by its place if it was renamed. A new field is None.
+    A field is found by its name, or by its place if it was renamed. A new field is None, unless a whole row has it.
     """
     old = letter.fields
     if len(old) != len(letter.values) or (fields and not {*old} & {*fields}):
         raise Refused(f"{len(letter.values)} value(s) with the fields {list(old)} do not fit {list(fields)}")
     by_name = dict(zip(old, letter.values, strict=True))
     renamed = {new: by_name[was] for was, new in zip(old, fields, strict=False) if was not in fields}
-    return tuple([by_name.get(name, renamed.get(name)) for name in fields])
+    row = tuple([by_name.get(name, renamed.get(name)) for name in fields])
+    return refitted(letter.values, old, row, fields)
 
 
 def is_broadcast(kept: KeptLetter, plan: Plan) -> bool:
