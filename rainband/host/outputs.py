@@ -12,6 +12,7 @@ import itertools
 import os
 import shutil
 import zipfile
+import zlib
 from collections.abc import Iterator
 from pathlib import Path, PurePosixPath
 
@@ -116,21 +117,27 @@ class Upload:
 
     def __init__(self, home: Path) -> None:
         self._home = home
-        self._files: set[str] = set()
+        self._files: dict[str, zipfile.ZipInfo] = {}
         self._folders = {".", CODE}
-        self._unpacked_ns = 0
         try:
-            self._unpacked_ns = (home / PLAN).stat().st_mtime_ns
             with zipfile.ZipFile(home / BUNDLE) as archive:
-                self._files.update(archive.namelist())
+                self._files = {entry.filename: entry for entry in archive.infolist()}
         except (OSError, zipfile.BadZipFile):
             return  # then nothing counts as uploaded, so more is kept
         self._folders.update(str(parent) for name in self._files for parent in PurePosixPath(name).parents)
         # A database may have all its changes in its journal, which is useless without it.
-        self._files -= {name for name in self._files if self._has_journal(name)}
+        self._files = {name: entry for name, entry in self._files.items() if not self._has_journal(name)}
 
     def _has_journal(self, name: str) -> bool:
         return any(os.path.exists(f"{self._home}/{name}{suffix}") for suffix in JOURNAL_SUFFIXES)
+
+    def _is_as_uploaded(self, name: str) -> bool:
+        """Compare the contents, because a copy of the state directory may have lost the times of its files."""
+        entry = self._files.get(name)
+        path = self._home / name
+        if entry is None or path.stat().st_size != entry.file_size:
+            return False
+        return zlib.crc32(path.read_bytes()) == entry.CRC
 
     def list_changes(self, name: str) -> Iterator[str]:
         """Yield what is new or changed at this path. A folder without uploaded files is yielded whole."""
@@ -140,5 +147,5 @@ class Upload:
         if name in self._folders:
             for entry in sorted(os.listdir(path)):
                 yield from self.list_changes(str(PurePosixPath(name, entry)))
-        elif name not in self._files or path.stat().st_mtime_ns > self._unpacked_ns:
+        elif not self._is_as_uploaded(name):
             yield name

@@ -29,13 +29,11 @@ def make_home(state, run=RUN, has_state=True):
     home.mkdir(parents=True)
     with zipfile.ZipFile(home / "bundle.zip", "w") as archive:
         for name in UPLOADED:
-            archive.writestr(f"code/{name}", "")
+            archive.writestr(f"code/{name}", "seed")
         archive.extractall(home)
     plan = word_count()
     plan.components["count"] = replace(plan.components["count"], stateful=has_state)
     (home / "plan.msgpack").write_bytes(plan.encode())
-    for path in home.rglob("*"):
-        os.utime(path, (1000, 1000))
     start_sink_paths(home)
     return home
 
@@ -78,6 +76,14 @@ def test_only_the_output_of_sinks_is_kept(tmp_path, paths, written, kept):
     assert folder == tmp_path.resolve() / "outputs" / "my-shop" / RUN
     assert files_in(folder) == kept
     assert keep_outputs(home) is None
+
+
+def test_a_changed_upload_is_kept_although_a_copy_has_lost_its_time(tmp_path):
+    home = make_home(tmp_path)
+    note(home, "shop.db")
+    write(home, "shop.db")
+    os.utime(home / "code" / "shop.db", (1000, 1000))
+    assert files_in(keep_outputs(home)) == ["shop.db"]
 
 
 def test_a_worker_learns_where_its_output_will_be(tmp_path):
