@@ -19,12 +19,18 @@ def warn_of_relative_outputs(topology: Topology) -> Iterator[str]:
     for prefix, path in dict.fromkeys(list_local_outputs(topology)):
         if os.path.isabs(path):
             continue
-        parts = [part for part in Path(path).parts if part != ".."]
-        absolute = Path(os.path.expanduser(SUGGESTED_FOLDER), name, *parts)
+        absolute = suggest_path(name, path)
         yield (
             f"a sink writes to the relative path {path}, so every deploy starts a new one. The old ones stay in "
             f"outputs/{name}/RUN, in the supervisor's state directory. Use an absolute path, such as {prefix}{absolute}"
         )
+
+
+def suggest_path(topology: str, path: str) -> Path:
+    if path.startswith("~/"):  # sinks do not expand it
+        return Path(os.path.expanduser(path))
+    parts = [part for part in Path(path).parts if part != ".."]
+    return Path(os.path.expanduser(SUGGESTED_FOLDER), topology, *parts)
 
 
 def list_local_outputs(topology: Topology) -> Iterator[tuple[str, str]]:

@@ -19,6 +19,7 @@ def warn(*sinks):
     ("sink", "path", "advice"),
     [
         (FileSink("out"), "out", "/home/ada/rainband-outputs/shop/out"),
+        (FileSink("~/out"), "~/out", "/home/ada/out"),
         (FileSink("file://../../out/"), "../../out/", "/home/ada/rainband-outputs/shop/out"),
         (SqlSink("t", url="sqlite:///shop.db"), "shop.db", "sqlite:////home/ada/rainband-outputs/shop/shop.db"),
         (SqlSink("t", url="sqlite:///file:a.db?uri=true"), "a.db", "sqlite:////home/ada/rainband-outputs/shop/a.db"),
