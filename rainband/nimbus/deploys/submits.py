@@ -20,6 +20,7 @@ from rainband.nimbus.deploys.load_checks import LoadChecks
 from rainband.nimbus.deploys.preparations import Preparations
 from rainband.nimbus.deploys.transitions import Transitions
 from rainband.nimbus.entries import COUNTER, Successor, TopologyEntry, TopologyRow, unreadable
+from rainband.nimbus.placement.libraries import predict_other_libraries
 from rainband.nimbus.reporting import views
 from rainband.nimbus.topologies import KnownTopologies
 from rainband.records.checkpoints import Checkpoint
@@ -135,14 +136,17 @@ class Submits:
         if self._registry.awaits():
             return LoadChecked(False)
         row = TopologyRow(plan.name, "", 0, TopologyStatus.ACTIVE, TopologyStatus.ACTIVE, wall)
-        self._capacity.check_new(TopologyEntry(row, plan))
-        slots = self._topologies.schedule(TopologyEntry(row, plan), rebalance=False).slots.values()
+        entry = TopologyEntry(row, plan)
+        self._capacity.check_new(entry)
+        slots = self._topologies.schedule(entry, rebalance=False).slots.values()
         hosts = self._registry.able_to_load() & {slot.supervisor for slot in slots}
         if request.begins_deploy:
-            self._preparations.begin_deploy(request, TopologyEntry(row, plan), hosts, now)
+            self._preparations.begin_deploy(request, entry, hosts, now)
         elif request.savepoint is not None:
             hosts = self._preparations.find_check_host(plan.name) or hosts
-        return self._load_checks.ask(request, hosts, now)
+        findings = predict_other_libraries(entry, slots, self._registry)
+        warnings = tuple([f"{finding.text} {finding.cure}" for finding in findings])
+        return structs.replace(self._load_checks.ask(request, hosts, now), warnings=warnings)
 
     def _abandon(self, request: AbandonDeploy, now: float, wall: float) -> Response:
         self._load_checks.cancel(request.token)

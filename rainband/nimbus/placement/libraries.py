@@ -7,7 +7,7 @@ give other results than in its tests. So other hosts get only the workers for wh
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping, Set
+from collections.abc import Collection, Iterator, Mapping, Set
 
 from rainband.metrics.diagnosis import listed
 from rainband.nimbus.entries import TopologyEntry
@@ -59,15 +59,30 @@ def select_preferred_slots(
 
 
 def find_other_libraries(entry: TopologyEntry, registry: SupervisorRegistry) -> Iterator[Finding]:
-    """Yield a finding for each difference on its hosts. It changes no verdict, because most topologies do not care."""
+    """Yield a finding for each difference on its hosts or, while it waits for slots, on those that it may get."""
+    if entry.supervisors:
+        return compare_libraries(entry.plan, entry.supervisors, registry, "Its workers on {} have")
+    return predict_other_libraries(entry, (), registry)
+
+
+def predict_other_libraries(
+    entry: TopologyEntry, slots: Collection[Slot], registry: SupervisorRegistry
+) -> Iterator[Finding]:
+    """Yield a finding for each difference on the `slots` that it would get. Without any, it waits for any host."""
+    hosts = {slot.supervisor for slot in slots or registry.usable(entry, taken=set())}
+    return compare_libraries(entry.plan, hosts, registry, "Its workers may run on {}, with")
+
+
+def compare_libraries(plan: Plan, hosts: Set[str], registry: SupervisorRegistry, opening: str) -> Iterator[Finding]:
+    """`opening` has a place for the hosts. The findings change no verdict, because most topologies do not care."""
     hosts_by_difference: defaultdict[str, list[str]] = defaultdict(list)
-    for supervisor in sorted(entry.supervisors):
+    for supervisor in sorted(hosts):
         beat = registry.newest(supervisor)
-        if beat is not None and (differences := describe_differences(entry.plan, beat)):
+        if beat is not None and (differences := describe_differences(plan, beat)):
             hosts_by_difference[" and ".join(differences)].append(supervisor)
-    for difference, hosts in hosts_by_difference.items():
+    for difference, names in hosts_by_difference.items():
         text = (
-            f"Its workers on {listed(hosts)} have other libraries than it was submitted with: {difference}. "
+            f"{opening.format(listed(names))} other libraries than it was submitted with: {difference}. "
             "If its own code uses them, results may differ."
         )
         cure = "Install the same versions on all hosts and where you submit from."
