@@ -23,7 +23,11 @@ class CheckpointSchedule:
 
     @property
     def give_up_at(self) -> float:
-        """When a part of the last checkpoint counts as lost, unless it has been confirmed."""
+        """When a part of the last checkpoint counts as lost, unless it has been confirmed.
+
+        A round that is still open then, for example in a slow write, is replaced only by the worker that starts
+        checkpoints. The others follow its barrier. See `_needs_replacing` and `due_at` in protocol.py.
+        """
         return self.began_at + self.give_up_s
 
     def wakes_at(self, now: float) -> float:
