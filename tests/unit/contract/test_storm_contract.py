@@ -105,12 +105,20 @@ class ByHand(Work, ManualBolt):
 
 
 @each_style
-def test_a_manual_bolt_needs_a_stateless_topology(submit, journal, style):
-    for kind in ("sink", "state"):
-        with pytest.raises(InvalidTopology, match="use Bolt"):
-            submit(kind, "processed", style=style, work=ByHand(journal))
+def test_a_manual_bolt_works_in_a_stateless_topology(submit, journal, style):
     drain(submit("stateless", None, style=style, work=ByHand(journal)))
     assert journal.rows("ack") == journal.rows("store") == ROWS
+
+
+@each_style
+@pytest.mark.parametrize("kind", ["sink", "state"])
+def test_only_a_plain_manual_bolt_works_with_a_sink_or_state(submit, journal, style, kind):
+    if style == "plain":
+        drain(submit(kind, "processed", style=style, work=ByHand(journal)))
+        assert journal.rows("ack") == journal.rows("store") == ROWS
+    else:
+        with pytest.raises(InvalidTopology, match="use a StatefulBolt"):
+            submit(kind, "processed", style=style, work=ByHand(journal))
 
 
 class Ticking(Work):
