@@ -82,6 +82,13 @@ def dead_letters_command(
         return 0
     if replay:
         return replay_letters(running, component, yes, as_json, out_of_order)
+    list_letters(running, late=late, component=component, limit=limit, newest=newest, as_json=as_json)
+    return 0
+
+
+def list_letters(
+    running: Running, *, late: bool, component: str | None, limit: int | None, newest: bool, as_json: bool
+) -> None:
     if limit is None and (newest or not as_json):
         limit = SHOWN
         newest = True
@@ -89,17 +96,16 @@ def dead_letters_command(
     stored = running.dead_letters(late=late, component=component, limit=limit, newest=newest, by_error=by_error)
     if as_json:
         print_json(stored)
-    else:
-        advice = advice_for_all(running, component) if late else []
-        now = running.statistics()
-        if stored.kept and not late and now.window_repair is not None:
-            step = choose_next_step(now, is_replaced=True)
-            if not (step.with_state and has_few_bad_records(now, component or "")):
-                advice = [labelled(step.advice, now)]
-        components = now.components.values()
-        unadvised = [bolt.component for bolt in components if bolt.got_replays or bolt.needs_event_time]
-        print_text("\n".join([*lines(stored, name, late, unadvised, newest, bool(advice)), *advice]))
-    return 0
+        return
+    advice = advice_for_all(running, component) if late else []
+    now = running.statistics()
+    if stored.kept and not late and now.window_repair is not None:
+        step = choose_next_step(now, is_replaced=True)
+        if not (step.with_state and has_few_bad_records(now, component or "")):
+            advice = [labelled(step.advice, now)]
+    components = now.components.values()
+    unadvised = [bolt.component for bolt in components if bolt.got_replays or bolt.needs_event_time]
+    print_text("\n".join([*lines(stored, running.name, late, unadvised, newest, bool(advice)), *advice]))
 
 
 def advice_for_all(running: Running, component: str | None) -> list[str]:

@@ -43,14 +43,12 @@ def acks_at_once(members: Mapping[str, object]) -> bool:
     for name, position in current:  # which grows
         if name not in methods:
             continue
-        variables = _find_variables_of_argument(methods[name], position)
-        for call in [node for node in ast.walk(methods[name]) if isinstance(node, ast.Call)]:
-            for index, argument in enumerate(call.args):
-                if ast.unparse(argument) in variables and (callee := _method_of(call), index) not in current:
-                    if callee == "ack":
-                        own_acks.add(call.func)
-                    else:
-                        current.append((callee, index))
+        for call, index in _list_calls_with_argument(methods[name], position):
+            callee = _method_of(call)
+            if callee == "ack":
+                own_acks.add(call.func)
+            elif (callee, index) not in current:
+                current.append((callee, index))
     nodes = [node for method in methods.values() for node in ast.walk(method)]
     acks = {node for node in nodes if isinstance(node, ast.Attribute) and node.attr == "ack"}
     return bool(acks) and acks == own_acks
@@ -232,6 +230,18 @@ def _list_always_run(methods: Methods, name: str, callers: tuple[str, ...] = ())
         yield statement
         if isinstance(statement, ast.Expr) and isinstance(statement.value, ast.Call):
             yield from _list_always_run(methods, _method_of(statement.value), (*callers, name))
+
+
+def _list_calls_with_argument(
+    method: ast.FunctionDef | ast.AsyncFunctionDef, position: int
+) -> Iterator[tuple[ast.Call, int]]:
+    """Yield each call to which a method passes its own argument, and the position at which it does."""
+    variables = _find_variables_of_argument(method, position)
+    calls = [node for node in ast.walk(method) if isinstance(node, ast.Call)]
+    for call in calls:
+        for index, argument in enumerate(call.args):
+            if ast.unparse(argument) in variables:
+                yield call, index
 
 
 def _find_variables_of_argument(method: ast.FunctionDef | ast.AsyncFunctionDef, position: int) -> set[str]:
