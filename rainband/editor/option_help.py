@@ -87,6 +87,7 @@ HELP = {
         **LEASES,
         "lease_s": "Only limits the pauses between retries. The broker holds a message until the connection ends.",
         "metadata": _metadata("message_id", "headers", "timestamp"),
+        "ordered": "Processes the messages with the same `JMSXGroupID` in order.",
     },
     "webhook": {
         "metadata": _metadata("headers", "query", "timestamp"),

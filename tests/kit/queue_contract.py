@@ -183,8 +183,6 @@ class QueueContract:
 
     @both_kinds
     def test_groups_keep_their_order_although_rows_fail(self, service, local, has_state, tmp_path):
-        if not (has_state or service.names_groups):
-            pytest.skip("this server does not tell a message's group")
         name, path = service.create(ordered=True), tmp_path / "ids"
         for group in range(2):
             service.send(name, numbered(100 * group, 100 * group + 15), group=f"group-{group}")

@@ -42,7 +42,6 @@ class Service:
 
     keeps_messages = True  # across a restart
     takes_key = True
-    names_groups = True
 
     def __init__(self, server):
         self.server = server
@@ -169,7 +168,6 @@ class Stomp(Service):
     def __init__(self, server):
         super().__init__(server)
         is_artemis = isinstance(server, Artemis)
-        self.names_groups = is_artemis
         self.too_large = 0 if is_artemis else 1_500_000  # Artemis has no limit
 
     def source_options(self, name):

@@ -9,6 +9,7 @@ from servers.queues import Artemis, Classic
 
 from kit.connectors import check_failing, until
 from kit.queue_contract import QueueContract, collect, write_rows
+from kit.queue_jobs import Record, recorded, recording
 from kit.queues import Stomp, ids_in, numbered, serving_queues
 from kit.reading import keeping, kept
 from kit.server_pages import follow
@@ -44,6 +45,18 @@ def test_large_binary_messages_over_tls_outlast_a_restart(service, local):
     service.restart()
     service.send(name, ["later"])
     until(lambda: (b"later",) in kept(running), running.errors)
+
+
+@pytest.mark.parametrize(("ordered", "expected"), [(True, [3, 4]), (False, [1, 2, 3, 4])])
+def test_a_retry_holds_only_grouped_messages(service, local, tmp_path, ordered, expected):
+    name, path = service.create(), tmp_path / "ids"
+    service.send(name, numbered(0, 3), group="a")
+    spout = service.spout(name, ordered=ordered)
+    spout.retry_delay_s = spout.retry_delay_max_s = 1000
+    running = local.submit(recording(spout, Record(path, failures={0: 1}), has_state=False))
+    until(lambda: running.statistics().failed, running.errors)
+    service.send(name, numbered(3, 5))
+    until(lambda: sorted(recorded(path)) == expected, lambda: recorded(path))
 
 
 def test_a_changed_password_is_read_again(service, tmp_path):

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from itertools import islice
 
+from rainband import TopologyContext
 from rainband.clock import SystemClock
 from rainband.sources.contract import SourceContext
 from rainband.sources.leased.ledger import Lease, Ledger
@@ -20,6 +21,14 @@ GATHER_S = 0.05  # the wait for a full batch of deletions
 PAUSE_MIN_S, PAUSE_MAX_S = 0.05, 5.0
 CLOSE_S = 3.0
 CLOSE_FAILURES_MAX = 3
+
+
+def serializes_groups(task: TopologyContext) -> bool:
+    """Whether each message of a group must wait until the one before it has been processed.
+
+    With state, a bolt retries a row in place. Without it, the spout does, and later rows would overtake that one.
+    """
+    return not task.plan.has_state
 
 
 class Call:
@@ -59,8 +68,7 @@ class Consumer:
         self.context = context
         self.lease_s = lease_s
         self.first_lease_s = min(lease_s, queue.first_lease_s or lease_s)
-        # With state, a bolt retries a row in place. Without it, the spout does, and later rows would overtake that one.
-        self.ledger = Ledger(in_flight, queue.batch_max, serializes_groups=not context.task.plan.has_state)
+        self.ledger = Ledger(in_flight, queue.batch_max, serializes_groups(context.task))
         self.lock = threading.Lock()
         self.has_room = threading.Condition(self.lock)
         self.has_chores = threading.Condition(self.lock)
