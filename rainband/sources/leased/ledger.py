@@ -13,15 +13,16 @@ HELD_BYTES_MAX = 32 << 20
 
 
 class Lease:
-    """A held message. `open_rows` counts its rows that have not been acked."""
+    """A held message. `open_rows` counts its rows that have not been acked, and the group `blocks` waits for it."""
 
-    __slots__ = ("key", "message", "open_rows", "renew_at")
+    __slots__ = ("blocks", "key", "message", "open_rows", "renew_at")
 
     def __init__(self, message: Message, renew_at: float) -> None:
         self.key = message[:2]  # with the body, because a server that has lost its data may use an id again
         self.message = message
         self.renew_at = renew_at
         self.open_rows = 1
+        self.blocks = ""
 
 
 class Ledger:
@@ -36,6 +37,7 @@ class Ledger:
         self.batch_max = batch_max
         self.serializes_groups = serializes_groups
         self.position = 0
+        self.last_read_from = 0
         self.held: dict[tuple[Any, ...], Lease] = {}
         self.held_bytes = 0
         self.queued: dict[str, deque[Lease]] = {}
@@ -58,8 +60,14 @@ class Ledger:
         return 2 * len(self.emitted) >= self.in_flight or 2 * self.held_bytes >= HELD_BYTES_MAX
 
     def look_ahead(self) -> None:
-        """Make room beyond `in_flight`. Bad records are being held, and only a good one ends that."""
+        """Make room beyond `in_flight`. Bad records are being held, and only a good one ends that.
+
+        The last read had only bad records, so their groups need not wait for them.
+        """
         self.extra_room = len(self.emitted)
+        for number in range(self.last_read_from, self.position):
+            if (lease := self.emitted.get(number)) is not None and lease.blocks:
+                self._unblock_group(lease)
 
     def add(self, messages: Iterable[Message], renew_at: float) -> None:
         for message in messages:
@@ -72,6 +80,7 @@ class Ledger:
                 continue
             self.held_bytes += len(message.body)
             if self.serializes_groups and message.group:
+                lease.blocks = message.group
                 if message.group in self.queued:
                     self.queued[message.group].append(lease)
                     continue
@@ -81,6 +90,7 @@ class Ledger:
     def take(self, limit: int) -> list[Lease]:
         """Mark up to `limit` unread leases as emitted, with the numbers from `position` on."""
         leases = [self.unread.popleft() for _ in range(min(limit, len(self.unread)))]
+        self.last_read_from = self.position
         self.emitted.update(enumerate(leases, self.position))
         self.position += len(leases)
         return leases
@@ -112,7 +122,7 @@ class Ledger:
         for waiting in self.queued.values():
             unread += waiting
             waiting.clear()
-        busy = {lease.message.group for lease in self.emitted.values()}
+        busy = {lease.blocks for lease in self.emitted.values()}
         self.queued = {group: waiting for group, waiting in self.queued.items() if group in busy}
         self.unwanted += [lease.message.receipt for lease in unread]
         self._forget(unread)
@@ -141,10 +151,14 @@ class Ledger:
         if leases:
             self.extra_room = 0
         for lease in leases if self.queued else ():
-            if waiting := self.queued.get(lease.message.group):
-                self.unread.append(waiting.popleft())
-            else:
-                self.queued.pop(lease.message.group, None)
+            self._unblock_group(lease)
+
+    def _unblock_group(self, lease: Lease) -> None:
+        if waiting := self.queued.get(lease.blocks):
+            self.unread.append(waiting.popleft())
+        else:
+            self.queued.pop(lease.blocks, None)
+        lease.blocks = ""
 
     def _forget(self, leases: Iterable[Lease]) -> None:
         for lease in leases:

@@ -59,7 +59,7 @@ class LeasedSpout(MessageSpout[Model]):
         acks = self.__leased.acks
         acks.append(message_id)
         if len(acks) == 1:
-            self.__leased.context.wake()
+            self.__leased.context.wake(at_once=self.__leased.has_waiting_groups())
 
     def deactivate(self) -> None:
         self.__leased._pause()
@@ -120,6 +120,9 @@ class LeasedSource(MessageSource):
         if WRAPPED in state:
             (raw,) = self.queue.records(raw)
         return super().decode_again(raw, state)
+
+    def has_waiting_groups(self) -> bool:
+        return self.consumer is not None and bool(self.consumer.ledger.queued)
 
     def pass_on_acks(self) -> None:
         """A row's id is the number of its lease, or a pair that begins with that number."""

@@ -108,6 +108,20 @@ def test_a_group_has_one_message_in_flight_also_across_a_pause():
     assert names_of(ledger.take(9)) == "a2"
 
 
+def test_held_bad_records_do_not_block_their_group():
+    ledger = make_ledger("a1 a2 a3 b1 b2", serializes_groups=True)
+    assert names_of(ledger.take(2)) == "a1 b1"
+    ledger.ack([0])
+    assert names_of(ledger.take(9)) == "a2"
+    ledger.look_ahead()
+    ledger.add([Message("a4", b"{}", "A4", group="a")], renew_at=20)
+    assert names_of(ledger.take(9)) == "a3"
+    ledger.ack([2])
+    assert names_of(ledger.take(9)) == ""
+    ledger.ack([3])
+    assert names_of(ledger.take(9)) == "a4"
+
+
 def test_a_stop_releases_all_that_is_unfinished():
     ledger = make_ledger("a b c d")
     ledger.take(3)
