@@ -18,6 +18,7 @@ from rainband.sources.leased.spout import LeasedSpout
 from rainband.sources.spout import Model
 
 LEASE_MAX_S = 600
+DEFAULT_DELIVERIES = 5
 
 
 class PubSubSpout(LeasedSpout[Model]):
@@ -96,6 +97,10 @@ class Subscription(LeasedQueue):
 
     def delete(self, receipts: list[str]) -> list[str]:
         return self._call_for_each("acknowledge", receipts)
+
+    def max_deliveries(self) -> int | None:
+        policy = self.pubsub.call("get_subscription", TIMEOUT_S).dead_letter_policy
+        return (policy.max_delivery_attempts or DEFAULT_DELIVERIES) if policy.dead_letter_topic else None
 
     def close(self) -> None:
         self.pubsub.close()

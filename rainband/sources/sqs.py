@@ -105,6 +105,11 @@ class SqsQueue(LeasedQueue):
         name = "ApproximateNumberOfMessages"
         return int(self.sqs.call("get_queue_attributes", AttributeNames=[name])["Attributes"][name])
 
+    def max_deliveries(self) -> int | None:
+        response = self.sqs.call("get_queue_attributes", AttributeNames=["RedrivePolicy"])
+        policy = response.get("Attributes", {}).get("RedrivePolicy")
+        return int(json.loads(policy)["maxReceiveCount"]) if policy else None
+
     def close(self) -> None:
         self.sqs.close()
 

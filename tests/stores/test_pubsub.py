@@ -141,6 +141,15 @@ def test_only_the_row_that_a_schema_refuses_is_dead_lettered(service, proxy, loc
     assert ids_in(service.take(name)) == [*range(13), *range(14, 20)]
 
 
+def test_a_low_delivery_limit_gets_a_notice(service, local):
+    topic, dead = (service.sink_options(service.create())["topic"] for _ in range(2))
+    policy = {"dead_letter_topic": dead, "max_delivery_attempts": 6}
+    path = service.source_options("limited")["subscription"]
+    service.subscriber.create_subscription({"name": path, "topic": topic, "dead_letter_policy": policy})
+    running = local.submit(keeping(service.spout("limited")))
+    until(lambda: "after delivery number 6" in str(running.errors()), running.errors)
+
+
 def test_mistakes_show_in_health(service):
     check_failing(
         (service.spout("missing"), "the Pub/Sub subscription missing: NOT_FOUND"),

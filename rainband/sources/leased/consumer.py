@@ -21,6 +21,7 @@ GATHER_S = 0.05  # the wait for a full batch of deletions
 PAUSE_MIN_S, PAUSE_MAX_S = 0.05, 5.0
 CLOSE_S = 3.0
 CLOSE_FAILURES_MAX = 3
+DELIVERIES_MIN = 10
 
 
 def serializes_groups(task: TopologyContext) -> bool:
@@ -81,6 +82,7 @@ class Consumer:
         self.extending = Call(self._extend, pause_max_s)
         self.releasing = Call(self._release, pause_max_s)
         self.backlog: int | None = None
+        self.notices: deque[str] = deque()  # for the spout's thread to report
         self.due: deque[Lease] = deque()
         self.scan_at = 0.0
         self.count_at = 0.0
@@ -124,12 +126,22 @@ class Consumer:
     # On the receiver's thread
 
     def _run_receiver(self) -> None:
+        if self.context.task.task_index == 0:
+            with suppress(Exception):  # it may need a permission of its own
+                self._check_max_deliveries()
         while limit := self._wait_for_room():
             if not self.receiving.attempt(limit):
                 self.closed.wait(self.receiving.pause_s)
-            if self.closed.is_set():
-                self.keeper.join()
-                self._hand_back()  # what this last poll has brought
+        self.keeper.join()
+        self._hand_back()  # what the last call has brought or opened
+
+    def _check_max_deliveries(self) -> None:
+        if (deliveries := self.queue.max_deliveries()) and deliveries < DELIVERIES_MIN:
+            self.notices.append(
+                f"its queue gives up on a message after delivery number {deliveries}. Each crash, pause or stop can "
+                "count as a delivery of every held message, so good ones may end in the queue's own dead letters. "
+                f"Raise that limit to {DELIVERIES_MIN} or more"
+            )
 
     def _room(self) -> int:
         return 0 if self.is_paused else self.ledger.room()

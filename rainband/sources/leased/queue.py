@@ -85,5 +85,12 @@ class LeasedQueue:
         """Return the number of messages that wait in the queue, if known. One task calls it every 15 seconds."""
         return None
 
+    def max_deliveries(self) -> int | None:
+        """Return how many deliveries a message gets before the queue gives it up, if known. A low limit gets a notice.
+
+        One task calls it once, before its first `receive`.
+        """
+        return None
+
     def close(self) -> None:
-        """Release connections. If a `receive` is still waiting, this is called again after it has returned."""
+        """Release connections. This is called again once the last `receive` has returned."""

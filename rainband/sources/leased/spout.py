@@ -178,6 +178,8 @@ class LeasedReader(Reader):
     def lag(self) -> int:
         self.source.pass_on_acks()  # a paused spout is not read
         task = self.source.context.task
+        while self.consumer.notices:
+            task.report_notice(self.consumer.notices.popleft())
         with self.consumer.editing() as ledger:
             task.counter("redelivered").inc(ledger.redelivered)
             ledger.redelivered = 0

@@ -149,6 +149,14 @@ def test_a_pause_releases_what_a_poll_still_brings(service, local):
     until(lambda: kept(running) == [(0,), (2,)], lambda: kept(running))
 
 
+def test_a_low_redrive_limit_gets_a_notice(service, local):
+    dead = service.client.get_queue_attributes(QueueUrl=service.urls[service.create()], AttributeNames=["QueueArn"])
+    policy = {"deadLetterTargetArn": dead["Attributes"]["QueueArn"], "maxReceiveCount": "3"}
+    service.client.create_queue(QueueName="redriven", Attributes={"RedrivePolicy": json.dumps(policy)})
+    running = local.submit(keeping(service.spout("redriven")))
+    until(lambda: "after delivery number 3" in str(running.errors()), running.errors)
+
+
 def test_s3_notifications_give_a_row_per_object(service, local):
     name, event = service.create(), {"eventName": "ObjectCreated:Put", "eventTime": "2026-03-04T10:00:00Z"}
     events = {"Records": [{**event, "s3": {"bucket": {"name": "b"}, "object": {"key": key}}} for key in ("a+%2B", "c")]}
