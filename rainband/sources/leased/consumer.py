@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import threading
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from itertools import islice
+from typing import Any
 
-from rainband import TopologyContext
+from rainband import TopologyContext, UsageError
 from rainband.clock import SystemClock
 from rainband.sources.contract import SourceContext
 from rainband.sources.leased.ledger import Lease, Ledger
-from rainband.sources.leased.queue import LeasedQueue
+from rainband.sources.leased.queue import LeasedQueue, Message
 
 CLOCK = SystemClock()  # the spout's own clock stands still while a bolt keeps the loop busy
 LONG_POLL_S = 20
@@ -82,7 +83,7 @@ class Consumer:
         self.extending = Call(self._extend, pause_max_s)
         self.releasing = Call(self._release, pause_max_s)
         self.backlog: int | None = None
-        self.notices: deque[str] = deque()  # for the spout's thread to report
+        self.notices: deque[str] = deque(maxlen=2)  # for the spout's thread to report
         self.due: deque[Lease] = deque()
         self.scan_at = 0.0
         self.count_at = 0.0
@@ -156,6 +157,7 @@ class Consumer:
         # Short polls tell sooner that the backlog or the outage has ended.
         wait_s = LONG_POLL_S if self.is_empty and not self.outage_reason() else 1
         messages = self.queue.receive(limit, self.lease_s, wait_s)
+        self._check_messages(messages)
         with self.editing() as ledger:
             self.is_empty = not messages
             ledger.add(messages, renew_at=CLOCK.now() + self.first_lease_s / 3)
@@ -163,6 +165,14 @@ class Consumer:
                 ledger.give_back_unread()
         if messages and not self.is_paused:
             self.context.wake()
+
+    def _check_messages(self, messages: Sequence[object]) -> None:
+        """The outage ends with the next empty poll, so a notice tells of the mistake too."""
+        for message in messages:
+            if not isinstance(message, Message) or not isinstance(message.body, bytes | str):
+                problem = f"{type(self.queue).__name__}.receive must return Messages whose bodies are bytes"
+                self.notices.append(problem)
+                raise UsageError(problem, "Write Message(id, body, receipt), and leave the body undecoded")
 
     # On the keeper's thread
 
@@ -207,7 +217,7 @@ class Consumer:
         with self.lock:
             leases = list(islice(self.ledger.processed, self.queue.batch_max))
             receipts = [lease.message.receipt for lease in leases]
-        failed = self.queue.delete(list(receipts)) or ()
+        failed = _checked_receipts("delete", self.queue.delete(list(receipts)))
         with self.editing() as ledger:
             ledger.settle_deletion(leases, receipts, failed)
         if len(failed) == len(receipts):
@@ -218,7 +228,8 @@ class Consumer:
         with self.lock:
             leases = list(islice(self.due, self.queue.batch_max))
             receipts = {lease: lease.message.receipt for lease in leases if self.ledger.held.get(lease.key) is lease}
-        failed = (self.queue.extend(list(receipts.values()), self.lease_s) if receipts else None) or ()
+        result = self.queue.extend(list(receipts.values()), self.lease_s) if receipts else None
+        failed = _checked_receipts("extend", result)
         with self.lock:
             for _ in leases:
                 self.due.popleft()
@@ -249,3 +260,13 @@ class Consumer:
             failures = 0 if chore.attempt() else failures + 1
         with suppress(Exception):  # its connection may be broken
             self.queue.close()
+
+
+def _checked_receipts(method: str, result: object) -> Collection[Any]:
+    """Return the receipts that a call wants retried. Raises UsageError."""
+    if result is None:
+        return ()
+    if not isinstance(result, Collection):
+        problem = f"the queue's {method} returned a value of type {type(result).__name__}"
+        raise UsageError(problem, "Return nothing, or a list of the receipts to retry")
+    return result

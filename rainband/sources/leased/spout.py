@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
@@ -49,6 +50,10 @@ class LeasedSpout(MessageSpout[Model]):
         who = type(self).__name__
         if not isinstance(queue, LeasedQueue):
             raise UsageError(f"{who} got {queue!r:.80}", "Pass an instance of a LeasedQueue")
+        for method in ("start", "receive", "extend", "delete", "release"):
+            if inspect.iscoroutinefunction(getattr(queue, method)):
+                problem = f"{type(queue).__name__}.{method} is async, but a queue is called on threads without a loop"
+                raise UsageError(problem, "Write it with def, and use a blocking client")
         self.__leased = LeasedSource(
             queue, checked_count(who, "lease_s", lease_s), checked_count(who, "in_flight", in_flight)
         )

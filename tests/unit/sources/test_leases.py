@@ -11,7 +11,7 @@ from rainband.formats import Avro, Json
 from rainband.sinks import PubSubSink, SqsSink, StompSink
 from rainband.sinks.messages import Message as Outgoing
 from rainband.sinks.pubsub import split_into_requests
-from rainband.sources import LeasedSpout, Message, PubSubSpout, SqsSpout, StompSpout
+from rainband.sources import LeasedQueue, LeasedSpout, Message, PubSubSpout, SqsSpout, StompSpout
 from rainband.sources.leased.ledger import HELD_BYTES_MAX, Ledger
 from rainband.sources.sqs import unwrap_s3, unwrap_sns
 from rainband.topology.confirmed_rows import confirming_spouts
@@ -184,7 +184,13 @@ def test_publish_requests_stay_below_the_limit_even_in_base64():
         assert sum([len(message.body) * 4 / 3 + len(message.route) + 100 for message in request]) < 10_000_000
 
 
+class AsyncQueue(LeasedQueue):
+    async def delete(self, receipts):
+        pass
+
+
 MISTAKES = {
+    "AsyncQueue.delete is async": lambda: LeasedSpout(AsyncQueue(), outputs=["id"]),
     "Pass an instance of a LeasedQueue": lambda: LeasedSpout("orders", outputs=["id"]),
     "unwrap is 'SNS'": lambda: SPOUTS["sqs"](unwrap="SNS"),
     "lease_s is 601": lambda: SPOUTS["pubsub"](lease_s=601),
