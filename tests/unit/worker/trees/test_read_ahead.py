@@ -14,11 +14,14 @@ def run_step(limit, row_s, rounds):
         limit.turn_finished(rows, rows, rows * row_s)
 
 
-def run_sink(limit, fixed_s, row_s, writes):
-    """One half of the rows is written while the other is gathered."""
-    for write in range(writes):
-        rows = limit.size // 2 if write else limit.size
+def run_sink(limit, fixed_s, row_s, writes, first=ROWS_MIN):
+    """Each batch is gathered during the write of the one before. Returns their sizes."""
+    sizes = [first]
+    for _ in range(writes):
+        rows = sizes[-1]
+        sizes.append(limit.unwritten_max(rows) - rows)
         limit.batch_written(rows, fixed_s + rows * row_s)
+    return sizes
 
 
 @pytest.mark.parametrize(("row_s", "rows"), [(0.00001, 100_000), (0.001, 1000), (0.02, 50), (5.0, ROWS_MIN)])
@@ -72,26 +75,59 @@ def test_rows_that_were_held_in_an_outage_are_forgotten():
     assert limit.size == pytest.approx(50, abs=1)
 
 
-def test_a_slow_sink_holds_a_few_seconds_of_work():
+@pytest.mark.parametrize(("row_s", "rows"), [(0.002, 500), (0.02, 50), (0.5, 2 * ROWS_MIN)])
+def test_a_batch_of_a_slow_sink_has_a_second_of_work_or_few_rows(row_s, rows):
+    sizes = run_sink(WriteAhead(TIMEOUT_S), fixed_s=0.0, row_s=row_s, writes=10)
+    assert max(sizes) == pytest.approx(rows, abs=1)
+
+
+def test_a_fast_sink_has_room_after_a_few_writes():
+    assert run_sink(WriteAhead(TIMEOUT_S), fixed_s=0.005, row_s=0.00001, writes=4)[-1] > 50_000
+
+
+@pytest.mark.parametrize("first", [1, ROWS_MIN])
+@pytest.mark.parametrize("fixed_s", [0.5, 3.0, 60.0])
+def test_batches_grow_quickly_if_each_write_is_slow_whatever_its_size(fixed_s, first):
+    sizes = run_sink(WriteAhead(TIMEOUT_S), fixed_s, row_s=0.00001, writes=7, first=first)
+    assert sizes[3] >= 300
+    assert sizes[7] >= 30_000
+
+
+def test_batches_also_grow_if_no_rows_are_gathered_during_a_write():
     limit = WriteAhead(TIMEOUT_S)
-    run_sink(limit, fixed_s=0.0, row_s=0.02, writes=10)
-    assert limit.size == pytest.approx(100, abs=1)
+    for _ in range(4):
+        limit.batch_written(limit.unwritten_max(0), 3.0)
+    assert limit.size > 10_000
 
 
-def test_a_fast_sink_has_room_after_two_writes():
+def test_a_sink_spends_most_of_its_time_on_rows():
+    sizes = run_sink(WriteAhead(TIMEOUT_S), fixed_s=0.8, row_s=0.001, writes=10)
+    assert sizes[-2:] == pytest.approx([3200, 3200], abs=1)
+
+
+def test_two_batches_fit_into_the_wait_of_a_kill():
+    sizes = run_sink(WriteAhead(TIMEOUT_S), fixed_s=5.0, row_s=0.01, writes=10)
+    assert 2 * (5.0 + 0.01 * max(sizes)) < TIMEOUT_S
+
+
+def test_a_slow_first_write_misleads_the_limit_only_briefly():
     limit = WriteAhead(TIMEOUT_S)
-    run_sink(limit, fixed_s=0.005, row_s=0.00001, writes=2)
-    assert limit.size > 100_000
+    limit.batch_written(ROWS_MIN, 2.0 + ROWS_MIN * 0.05)
+    sizes = run_sink(limit, fixed_s=0.0, row_s=0.05, writes=10, first=2 * ROWS_MIN)
+    assert max(sizes) <= 320
+    assert max(sizes[-2:]) < 150
 
 
-def test_batches_grow_if_each_write_is_slow_whatever_its_size():
+def test_a_trickle_does_not_lower_the_limit_of_a_sink():
     limit = WriteAhead(TIMEOUT_S)
-    run_sink(limit, fixed_s=3.0, row_s=0.00001, writes=14)
-    assert limit.size > 100_000
+    run_sink(limit, fixed_s=3.0, row_s=0.00001, writes=7)
+    size = limit.size
+    for rows in (17, 1, 20):
+        limit.batch_written(rows, 3.2)
+    assert limit.size == size
 
 
 def test_batches_grow_again_after_each_write_has_become_slow():
     limit = WriteAhead(TIMEOUT_S)
     run_sink(limit, fixed_s=0.01, row_s=0.00001, writes=3)
-    run_sink(limit, fixed_s=3.0, row_s=0.00001, writes=25)
-    assert limit.size > 100_000
+    assert run_sink(limit, fixed_s=3.0, row_s=0.00001, writes=30, first=1000)[-1] > 100_000
