@@ -80,7 +80,7 @@ class LastRows:
         if rows and SystemClock.now() >= self._report_at:
             self._report_at = SystemClock.now() + REPORT_S
             waiting = "1 row that was" if rows == 1 else f"{rows:,} rows that were"
-            note(f"finishing {waiting} confirmed to the source; Ctrl-C drops what is left")
+            note(f"finishing up to {waiting} confirmed to the source; Ctrl-C drops what is left")
 
 
 def describe_loss(engine: Engine) -> str:
@@ -103,6 +103,6 @@ def describe_rows_at_stake(running: Running) -> str:
         return ""
     waiting = "1 unfinished row was" if rows == 1 else f"{rows:,} unfinished rows were"
     return (
-        f" {waiting} already confirmed to the source, and what the wait does not finish is lost."
+        f" Up to {waiting} already confirmed to the source, and what the wait does not finish is lost."
         " To keep everything, use --savepoint FILE."
     )

@@ -89,6 +89,6 @@ def count_unfinished(plan: Plan, heartbeats: Iterable[WorkerHeartbeat]) -> Count
 
 
 def describe_dropped(rows: int) -> str:
-    if rows == 1:
-        return "1 confirmed row was dropped unfinished, and its source will not send it again"
-    return f"about {rows:,} confirmed rows were dropped unfinished, and their sources will not send them again"
+    """The count includes the newest rows, which may not have been confirmed yet. So it is an upper bound."""
+    dropped = "1 confirmed row was" if rows == 1 else f"{rows:,} confirmed rows were"
+    return f"up to {dropped} dropped unfinished, and sources send again only rows that were not yet confirmed"

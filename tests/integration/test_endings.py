@@ -449,7 +449,7 @@ def test_an_ending_finishes_confirmed_rows_or_states_their_number(
     assert code == ending.code
     spared = [source for source in lost if ending.rule == ALL or (ending.rule == QUEUES and job.can_wait(source))]
     assert {source: lost[source] for source in spared} == dict.fromkeys(spared, 0)
-    counts = re.findall(r"(\d[\d,]*) confirmed rows? (?:was|were) dropped", output)
+    counts = re.findall(r"up to (\d[\d,]*) confirmed rows? (?:was|were) dropped", output)
     stated = int(counts[-1].replace(",", "")) if counts else 0
     total = sum(lost.values())
     if ending.rule == ALL:
