@@ -50,6 +50,11 @@ class LastRows:
             f"them. To keep them on disk, {self.remedy}"
         )
 
+    def describe_outage_risks(self) -> dict[str, str]:
+        """Return what the notice of an outage must add, by the bolts and sinks in which confirmed rows wait."""
+        risk = f"Their source has forgotten them, so they are lost if this run ends. To keep such rows, {self.remedy}."
+        return {bolt: risk for spout in self.spouts for bolt in self.plan.downstream(spout)}
+
     def finish(self, cluster: LocalCluster, note: Callable[[str], None], waits: bool = True) -> None:
         """Wait for as long as the rows move, or only count them. Another Ctrl-C raises KeyboardInterrupt."""
         from rainband.local.confirmed_rows import finish_confirmed_rows

@@ -104,10 +104,18 @@ def side_notes(statistics: Statistics) -> list[str]:
 class FirstErrors:
     """Reports the first error of each component as soon as it is known, and every notice (a record with count 0).
 
-    With `tracebacks`, it reports the first error of each cause, with its traceback.
+    With `tracebacks`, it reports the first error of each cause, with its traceback. `risks` says, by component, how
+    the rows that wait in an outage could be lost.
     """
 
-    def __init__(self, report: Callable[[str], None], warnings: tuple[str, ...] = (), tracebacks: bool = False) -> None:
+    def __init__(
+        self,
+        report: Callable[[str], None],
+        warnings: tuple[str, ...] = (),
+        tracebacks: bool = False,
+        risks: Mapping[str, str] = {},
+    ) -> None:
+        self.risks = risks
         self.tracebacks = tracebacks
         self.traced: set[tuple[str, str]] = set()  # components and causes
         self.report = report
@@ -124,7 +132,8 @@ class FirstErrors:
             for_waiting = component.advice if component.held_up else ""  # ordinary retries end by themselves
             if component.outage and (component.advice or component.retry_error):
                 check = choose_check(component.outage_kind)
-                for_waiting = f"{describe_waiting(component, statistics)} {check} {component.advice}".strip()
+                waiting = describe_waiting(component, statistics, self.risks.get(name, ""))
+                for_waiting = f"{waiting} {check} {component.advice}".strip()
             elif for_waiting and component.retry_error and name in self.by_component:
                 for_waiting = f"{choose_check(self.by_component[name].code)} {for_waiting}"
             for error, advice in (

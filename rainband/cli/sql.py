@@ -86,7 +86,8 @@ def sql_command(
     with stopped_by_signals(deadline.interrupt), deadline:
         with LocalCluster(secrets=secrets) as cluster:
             cluster._finishes_confirmed_rows = False
-            running, errors = cluster.submit(topology), FirstErrors(_note)
+            running = cluster.submit(topology)
+            errors = FirstErrors(_note, risks=last_rows.describe_outage_risks())
             until = clock.now() + (timeout_s or math.inf)
             stopped = ""
             try:
