@@ -10,10 +10,11 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Any
 
+from rainband.config.settings import Config
 from rainband.records.heartbeats import WorkerHeartbeat
 from rainband.topology.components import can_seek
 from rainband.topology.plan import ComponentPlan, Plan
-from rainband.topology.spout_acks import ack_mode_of, spouts_awaiting_processing
+from rainband.topology.spout_acks import BATCH_SIZE, ack_mode_of, spouts_awaiting_processing
 
 BY_ACKS = "acks"
 BY_POSITIONS = "positions"
@@ -72,6 +73,13 @@ def limited_components(plan: Plan) -> frozenset[str]:
         is_exempt = spout.has_no_backlog or spout.reads.get("system") in PUSHING_SYSTEMS or spout.is_sql
         (exempt if is_exempt else limited).update([name, *plan.downstream(name)])
     return frozenset(limited - exempt)
+
+
+def find_largest_batch(plan: Plan, spout: str) -> int:
+    """Return the most rows that a bolt below the spout takes in one `execute_batch`, or 0 if none has that."""
+    bolts = [plan.components[name] for name in plan.downstream(spout)]
+    sizes = [Config({**plan.config, **bolt.config})[BATCH_SIZE] for bolt in bolts if bolt.emits_batches]
+    return int(max(sizes, default=0))
 
 
 def count_unfinished(plan: Plan, heartbeats: Iterable[WorkerHeartbeat]) -> Counter[str]:

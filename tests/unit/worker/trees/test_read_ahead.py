@@ -68,6 +68,18 @@ def test_bolts_that_hold_rows_get_more_however_long_they_take():
     assert limit.room(0) >= 300
 
 
+def test_a_batch_fills_up_within_a_few_slow_calls():
+    limit = ReadAhead(TIMEOUT_S, batch_rows=1000)
+    sizes = []
+    for _ in range(5):
+        rows = min(1000, limit.room(0))
+        sizes.append(rows)
+        limit.queues_drained(rows)
+        limit.turn_finished(rows, rows, 5.0)
+    assert sizes[2:] == [1000] * 3
+    assert limit.size <= 1500
+
+
 def test_rows_that_were_held_in_an_outage_are_forgotten():
     limit = ReadAhead(TIMEOUT_S)
     limit.queues_drained(1000)
