@@ -11,6 +11,7 @@ from typing import Any
 from rainband import EventTime
 from rainband.connections.addresses import TIMEOUT_S, checked_count
 from rainband.connections.pubsub import INVALID, TIMED_OUT, PubSubConnection, PubSubError
+from rainband.durations import Seconds, in_seconds
 from rainband.formats import Format
 from rainband.sources.contract import SourceContext
 from rainband.sources.leased.queue import NO_METADATA, LeasedQueue, Message
@@ -44,7 +45,7 @@ class PubSubSpout(LeasedSpout[Model]):
         format: Format | None = None,
         metadata: Sequence[str] = (),
         event_time: str | EventTime | Callable[..., object] | None = None,
-        lease_s: int = 60,
+        lease_s: Seconds = 60,
         in_flight: int = 1000,
         tls: Mapping[str, str] | None = None,
     ) -> None:
@@ -55,7 +56,7 @@ class PubSubSpout(LeasedSpout[Model]):
             format=format,
             metadata=metadata,
             event_time=event_time,
-            lease_s=checked_count("PubSubSpout", "lease_s", lease_s, LEASE_MAX_S),
+            lease_s=checked_count("PubSubSpout", "lease_s", in_seconds(lease_s), LEASE_MAX_S),
             in_flight=in_flight,
         )
 

@@ -10,6 +10,7 @@ from urllib.parse import unquote_plus
 from rainband import EventTime, UsageError
 from rainband.connections.addresses import checked_count
 from rainband.connections.sqs import BATCH_MAX, POLL_MAX_S, SqsConnection, SqsError, error_code
+from rainband.durations import Seconds, in_seconds
 from rainband.formats import Format
 from rainband.sources.contract import SourceContext
 from rainband.sources.leased.queue import LeasedQueue, Message
@@ -44,7 +45,7 @@ class SqsSpout(LeasedSpout[Model]):
         format: Format | None = None,
         metadata: Sequence[str] = (),
         event_time: str | EventTime | Callable[..., object] | None = None,
-        lease_s: int = 60,
+        lease_s: Seconds = 60,
         in_flight: int = 1000,
         tls: Mapping[str, str] | None = None,
     ) -> None:
@@ -57,7 +58,7 @@ class SqsSpout(LeasedSpout[Model]):
             format=format,
             metadata=metadata,
             event_time=event_time,
-            lease_s=checked_count("SqsSpout", "lease_s", lease_s, LEASE_MAX_S),
+            lease_s=checked_count("SqsSpout", "lease_s", in_seconds(lease_s), LEASE_MAX_S),
             in_flight=in_flight,
         )
 

@@ -9,6 +9,7 @@ from typing import Any
 from rainband import EventTime, UsageError
 from rainband.connections.addresses import STOMP, TIMEOUT_S, Address, Server, checked_count
 from rainband.connections.stomp import StompConnection
+from rainband.durations import Seconds, in_seconds
 from rainband.formats import Format
 from rainband.sources.contract import SourceContext
 from rainband.sources.leased.consumer import serializes_groups
@@ -47,7 +48,7 @@ class StompSpout(LeasedSpout[Model]):
         format: Format | None = None,
         metadata: Sequence[str] = (),
         event_time: str | EventTime | Callable[..., object] | None = None,
-        lease_s: int = 60,
+        lease_s: Seconds = 60,
         in_flight: int = 1000,
         tls: Mapping[str, str] | None = None,
     ) -> None:
@@ -64,7 +65,7 @@ class StompSpout(LeasedSpout[Model]):
             format=format,
             metadata=metadata,
             event_time=event_time,
-            lease_s=lease_s,
+            lease_s=in_seconds(lease_s),
             in_flight=in_flight,
         )
 

@@ -24,7 +24,7 @@ from rainband import (
     run_bolt,
 )
 from rainband.sinks import FileSink, HttpSink, RedisSink
-from rainband.sources import FileSpout, IterableSpout, MqttSpout, SocketSpout, SqlSpout
+from rainband.sources import FileSpout, IterableSpout, MqttSpout, SocketSpout, SqlSpout, SqsSpout
 from rainband.streams import StreamBuilder
 
 LIBRARIES = "aggregates drpc formats joins patterns sinks sources sql storm streams tables testing windows".split()
@@ -33,6 +33,7 @@ MINUTE = timedelta(minutes=1)
 WINDOWS = {"Tumbling", "Sliding", "Sessions"}
 # Only the engine and the libraries call these, with times that they have measured or converted.
 CALLED_BY_RAINBAND = {"WindowedStream.__init__", "WindowOperator.add_to_session", "Feed.note_collected"}
+CALLED_BY_RAINBAND |= {"LeasedQueue.receive", "LeasedQueue.extend"}
 
 
 def public_objects():
@@ -96,6 +97,7 @@ def test_every_attribute_in_seconds_takes_a_timedelta():
         lambda duration: MqttSpout("topic", url="mqtt://127.0.0.1", outputs=["a"], session_s=duration),
         lambda duration: SocketSpout("127.0.0.1", 1, timeout_s=duration),
         lambda duration: SqlSpout("SELECT 1", url="sqlite://", outputs=["id"], growing="id", poll_s=duration),
+        lambda duration: SqsSpout("orders", outputs=["id"], lease_s=duration),
     ],
 )
 def test_the_stored_form_is_that_of_the_number(make):

@@ -11,6 +11,7 @@ from typing import Any
 
 from rainband import TopologyContext, UsageError
 from rainband.clock import SystemClock
+from rainband.durations import in_seconds
 from rainband.sources.contract import SourceContext
 from rainband.sources.leased.ledger import Lease, Ledger
 from rainband.sources.leased.queue import LeasedQueue, Message
@@ -69,7 +70,7 @@ class Consumer:
         self.queue = queue
         self.context = context
         self.lease_s = lease_s
-        self.first_lease_s = min(lease_s, queue.first_lease_s or lease_s)
+        self.first_lease_s = min(lease_s, in_seconds(queue.first_lease_s) or lease_s)
         self.ledger = Ledger(in_flight, queue.batch_max, serializes_groups(context.task))
         self.lock = threading.Lock()
         self.has_room = threading.Condition(self.lock)

@@ -6,6 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, NamedTuple
 
+from rainband.durations import Seconds
 from rainband.sources.contract import SourceContext
 
 NO_METADATA: Mapping[str, object] = MappingProxyType({})
@@ -41,7 +42,7 @@ class LeasedQueue:
     """The maximum number of messages or receipts in one call."""
     expires: bool = True
     """False if messages return to the queue only when the connection ends. `extend` and `release` are then unused."""
-    first_lease_s: int | None = None
+    first_lease_s: Seconds | None = None
     """The shortest lease that a received message may have, if `receive` cannot choose it."""
     is_ordered: bool = False
     """Whether the server holds back a group until its earlier messages are deleted. Checkpoints then start early."""

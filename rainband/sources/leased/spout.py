@@ -11,6 +11,7 @@ from typing import Any
 
 from rainband import EventTime, UsageError, Wakeup
 from rainband.connections.addresses import checked_count
+from rainband.durations import Seconds, in_seconds
 from rainband.formats import Format, Json
 from rainband.formats.fields import Decoded
 from rainband.sources.contract import Block, Reader, Source, SourceContext
@@ -44,7 +45,7 @@ class LeasedSpout(MessageSpout[Model]):
         format: Format | None = None,
         metadata: Sequence[str] = (),
         event_time: str | EventTime | Callable[..., object] | None = None,
-        lease_s: int = 60,
+        lease_s: Seconds = 60,
         in_flight: int = 1000,
     ) -> None:
         who = type(self).__name__
@@ -55,7 +56,7 @@ class LeasedSpout(MessageSpout[Model]):
                 problem = f"{type(queue).__name__}.{method} is async, but a queue is called on threads without a loop"
                 raise UsageError(problem, "Write it with def, and use a blocking client")
         self.__leased = LeasedSource(
-            queue, checked_count(who, "lease_s", lease_s), checked_count(who, "in_flight", in_flight)
+            queue, checked_count(who, "lease_s", in_seconds(lease_s)), checked_count(who, "in_flight", in_flight)
         )
         super().__init__(self.__leased, outputs, of, format or Json(), metadata, event_time)
 
