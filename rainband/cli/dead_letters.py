@@ -89,6 +89,7 @@ def dead_letters_command(
 def list_letters(
     running: Running, *, late: bool, component: str | None, limit: int | None, newest: bool, as_json: bool
 ) -> None:
+    """Print the stored dead letters or late rows, and the advice that fits them."""
     if limit is None and (newest or not as_json):
         limit = SHOWN
         newest = True
