@@ -69,6 +69,7 @@ class QueueContract:
         check_source(service.spout(name, of=Item, lease_s=3), rows, bad=1, secrets=SECRETS, add_row=add_row)
 
     @both_kinds
+    @pytest.mark.timeout(2 * WAIT_S)  # so that a wait fails first, and names the missing messages
     def test_kills_a_deploy_and_a_server_restart_lose_nothing(self, service, has_state, tmp_path):
         source, target, path = service.create(), service.create(), tmp_path / "ids"
         spout = service.spout(source, metadata=["message_id"], lease_s=3, in_flight=20)
@@ -87,16 +88,19 @@ class QueueContract:
             written.extend(ids_in(service.take(target)) if has_state else recorded(path))
             return set(written) == set(sent)
 
+        def explain():
+            return sorted(set(sent) - set(written)), running.errors(), running.dead_letters().letters
+
         with LocalCluster(processes=True, supervisors=1, slots=1, secrets=SECRETS) as cluster:
             running = cluster.submit(make_topology(2))
             for disturb in cluster.kill_worker, lambda: cluster.submit(make_topology(3), replace=True), service.restart:
                 send_more()
-                until(has_all, running.errors)
+                until(has_all, explain)
                 if disturb != service.restart or service.keeps_messages:
                     send_more()
                 disturb()
             send_more()
-            until(has_all, running.errors)
+            until(has_all, explain)
             wait_until_deleted(running)
             if has_state:
                 assert sorted([row[0] for row in kept(running)]) == sent
