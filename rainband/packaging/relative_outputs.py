@@ -21,7 +21,7 @@ def warn_of_relative_outputs(topology: Topology) -> Iterator[str]:
             continue
         absolute = suggest_path(name, path)
         yield (
-            f"a sink writes to the relative path {path}, so every deploy starts a new one. The old ones stay in "
+            f"a sink writes to the relative path {path}, so every deploy starts a new one. Earlier output stays in "
             f"outputs/{name}/RUN, in the supervisor's state directory. Use an absolute path, such as {prefix}{absolute}"
         )
 

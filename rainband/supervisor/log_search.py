@@ -54,7 +54,7 @@ class LogSearch:
             wanted = max(1, min(query.lines, LINES_MAX))
             runs = list_runs(self._logs)
             run = newest_run(runs, query.name)
-            found = FoundLogs(
+            answer = FoundLogs(
                 query=query,
                 supervisor=self._supervisor,
                 entries=tuple(entries[-wanted:]),
@@ -63,7 +63,7 @@ class LogSearch:
                 earlier_runs=tuple(runs_before(runs, run or query.name)),
             )
             try:
-                self._call(found)
+                self._call(answer)
             except RainbandError as error:
                 log.warning("cannot send Nimbus the logs that it asked for: %s", error)
 
