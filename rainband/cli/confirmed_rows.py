@@ -52,7 +52,9 @@ class LastRows:
 
     def describe_outage_risks(self) -> dict[str, str]:
         """Return what the notice of an outage must add, by the bolts and sinks in which confirmed rows wait."""
-        risk = f"Their source has forgotten them, so they are lost if this run ends. To keep such rows, {self.remedy}."
+        from rainband.metrics.row_safety import LOST_WITH_RUN
+
+        risk = f"{LOST_WITH_RUN} To keep such rows, {self.remedy}."
         return {bolt: risk for spout in self.spouts for bolt in self.plan.downstream(spout)}
 
     def finish(self, cluster: LocalCluster, note: Callable[[str], None], waits: bool = True) -> None:

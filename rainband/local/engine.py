@@ -132,7 +132,13 @@ class Engine:
         self.storage.cluster_id = f"{self.random.getrandbits(128):032x}"
         self._blobs = self.storage.blobs
         self.nimbus = NimbusCore(
-            self.storage, self._blobs, settings, clock.now(), require_bundle=False, each_error=True
+            self.storage,
+            self._blobs,
+            settings,
+            clock.now(),
+            require_bundle=False,
+            each_error=True,
+            is_durable=self.storage.is_durable,
         )
         self.hosts = [
             LocalSupervisor(

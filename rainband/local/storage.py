@@ -53,6 +53,8 @@ class MemoryStorage(MemoryStore):
     State beyond memory goes to a temporary directory. So do its checkpoints, unless time is `virtual` and cannot wait.
     """
 
+    is_durable = False
+
     def __init__(self, virtual: bool = False) -> None:
         super().__init__()
         self.virtual = virtual
@@ -91,6 +93,8 @@ class MemoryStorage(MemoryStore):
 
 class DirectoryStorage(MemoryStorage):
     """Raises StateLocked if another process uses the directory, and Refused if it cannot be written."""
+
+    is_durable = True
 
     def __init__(self, directory: Path) -> None:
         super().__init__()

@@ -53,6 +53,7 @@ class Terms:
     checkpoint_interval_s: float = 1.0
     find_refusal: FindRefusal | None = None
     replays_failed_rows: bool = False  # every spout does, without the user's code
+    bolts_at_risk: frozenset[str] = frozenset()  # the rows that wait in them are lost if this local run ends
 
     def of(self, component: str) -> ComponentTerms:
         return self.components.get(component) or ComponentTerms()

@@ -65,6 +65,7 @@ class NimbusCore:
     `require_bundle=False` is for in-process workers, which have the code. For `each_error`, see ErrorLog. `above` is an
     epoch that is already in use. `errors` and `totals` are those that an earlier Nimbus has saved, by topology id.
     With `writes_manifests`, the caller must do the writes that `checkpoints.manifests` asks for.
+    `is_durable=False` says that `store` ends with the process, so that health calls no rows safe that only it has.
     """
 
     def __init__(
@@ -78,6 +79,7 @@ class NimbusCore:
         require_bundle: bool = True,
         each_error: bool = False,
         writes_manifests: bool = False,
+        is_durable: bool = True,
         above: int = 0,
         errors: Mapping[str, tuple[ErrorRecord, ...]] = {},
         totals: Mapping[str, SavedTotals] = {},
@@ -86,6 +88,7 @@ class NimbusCore:
         self.address = address
         self.members: tuple[str, ...] = (address,)
         self._store = store
+        self._is_durable = is_durable
         self._bundles = bundles = BundleStore(blobs, self.config["nimbus.upload.expiry.secs"], now, require_bundle)
         # Lead first and read afterwards, so that no earlier leader can change what was read.
         self.epoch = store.lead(above)
@@ -137,7 +140,9 @@ class NimbusCore:
         submits = Submits(
             topologies, transitions, bundles, self._copies, self._load_checks, self._preparations, used, versions_kept
         )
-        queries = Queries(topologies, self.worker_questions, self._nimbuses, settings, self._backups, manifests)
+        queries = Queries(
+            topologies, self.worker_questions, self._nimbuses, settings, self._backups, manifests, self._is_durable
+        )
         return {
             SupervisorHeartbeat: self._heartbeat,
             PassPart: self.checkpoints.handle_part,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -40,6 +41,7 @@ from rainband.records.requests import (
 )
 from rainband.records.states import GetStates, PassStates
 from rainband.records.statistics import AllStatistics, Errors, Statistics, Topologies, TopologySummary
+from rainband.topology.confirmed_rows import confirmed_bolts
 
 PAGE_BYTES = 4 << 20  # a quarter of the largest message, because heartbeats wait while a page is computed
 
@@ -48,6 +50,7 @@ class Queries:
     """Reads the objects of the core directly.
 
     `nimbuses` returns the addresses of all Nimbuses, the leader's first. `settings` are those of this Nimbus.
+    Unless it `is_durable`, its checkpoints end with the process.
     """
 
     def __init__(
@@ -58,6 +61,7 @@ class Queries:
         settings: dict[str, Any],
         backups: Backups,
         manifests: Manifests,
+        is_durable: bool,
     ) -> None:
         self._topologies = topologies
         self._registry = topologies.registry
@@ -67,6 +71,7 @@ class Queries:
         self._settings = settings
         self._backups = backups
         self._manifests = manifests
+        self._is_durable = is_durable
 
     def handlers(self) -> dict[type, Callable[..., Response]]:
         """The method for each kind of request."""
@@ -146,6 +151,8 @@ class Queries:
             statistics = msgspec.structs.replace(statistics, savepoint_age_s=self._backups.age_s(entry, wall))
             overdue_s = 0.0 if entry.row.on_hold else checkpoint_overdue_s(statistics, checkpoints)
         error, terms = self._write_error(known), terms_of(entry.plan)
+        if not self._is_durable:
+            terms = replace(terms, bolts_at_risk=confirmed_bolts(entry.plan))
         unsaved = [*self._backups.findings(entry, now, wall), *self._manifests.findings(entry), *suspect_tables(entry)]
         unsaved += find_unstored_positions(known, statistics.workers)
         unsaved += shared_addresses(known, self._registry)
