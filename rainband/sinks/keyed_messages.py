@@ -11,6 +11,7 @@ from rainband.formats import Format, MessageEncoder
 from rainband.formats.encoding import MESSAGE_FORMATS, checked_format
 from rainband.sinks.keys import field_names, key_json, key_text
 from rainband.sinks.messages import Message, Outcome
+from rainband.sinks.needed_columns import require_columns
 from rainband.sinks.refusals import encode_batch
 
 PAUSES_S = (0.02, 0.05, 0.1, 0.2, 0.4, 0.8, 1.0, 1.0)  # after throttled requests in a row. Then the write fails
@@ -52,6 +53,7 @@ class KeyedMessageSink(Sink):
         outcome.raise_refusals(tups, messages)
 
     def _make_messages(self, tups: Sequence[Tuple]) -> list[Message]:
+        require_columns(tups, self.key)
         seen: Counter[tuple[str, bytes]] = Counter()
         messages = []
         for tup, body in zip(tups, self.encoder.encode(tups), strict=True):

@@ -14,6 +14,7 @@ from rainband.connections.kinesis import THROTTLED, KinesisError, KinesisStream
 from rainband.formats import Format, MessageEncoder
 from rainband.formats.encoding import MESSAGE_FORMATS, checked_format
 from rainband.sinks.keys import field_names, key_json, key_text
+from rainband.sinks.needed_columns import require_columns
 from rainband.sinks.refusals import encode_batch
 
 REQUEST_RECORDS, REQUEST_BYTES = 500, 5 << 20
@@ -93,6 +94,7 @@ class KinesisSink(Sink):
         return int(summary.get("MaxRecordSizeInKiB", RECORD_KIB)) << 10
 
     def _records(self, tups: Sequence[Tuple], batch: Batch) -> list[tuple[str, bytes, int]]:
+        require_columns(tups, self.key)
         if self.key:
             keys = [_partition_key([tup[name] for name in self.key]) for tup in tups]
         else:

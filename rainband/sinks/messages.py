@@ -13,6 +13,7 @@ from rainband.connections.addresses import Address, Server
 from rainband.formats import Csv, Format, Json, Lines, MessageEncoder, text_of
 from rainband.formats.encoding import MESSAGE_FORMATS, checked_format
 from rainband.formats.kinds import uses_registry
+from rainband.sinks.needed_columns import require_columns
 from rainband.sinks.refusals import encode_batch
 
 PLACE = re.compile(r"\{([^{}]+)\}")
@@ -118,6 +119,7 @@ class MessageSink(Sink):
             sender.close()
 
     def _messages(self, tups: Sequence[Tuple]) -> list[Message]:
+        require_columns(tups, self.required_input_fields)
         routes = list(map(self._route_of, tups)) if self.required_input_fields else [self.route] * len(tups)
         seen: Counter[tuple[str, bytes]] = Counter()
         messages = []
