@@ -45,7 +45,7 @@ export class LettersPage {
     const sorted = (letters) => (this.newest ? [...letters].reverse() : letters);
     const orders = Object.entries(ORDERS).filter(([order]) => !late || order !== "error").map(([order, text]) =>
       h("option", { key: order, value: order, selected: order === this.order }, text));
-    const row = (one, error) => letter(this.name, one, now?.components[one.component], now?.labels, error, !late && (() => this.askToDiscard(one)));
+    const row = (stored, error) => letter(this.name, stored, now?.components[stored.component], now?.labels, error, !late && (() => this.askToDiscard(stored)));
     // Workers of an earlier release send no groups.
     const list = () => (found.groups.length ? groupList(found, row, now?.labels)
       : h("ol", { key: "letters", class: "letters" }, sorted(found.letters).map((one) => row(one, one.error))));
@@ -168,14 +168,14 @@ function groupList({ groups, kept }, row, labels) {
 }
 
 /** After a replay, or without an event_time, how late a row was says nothing about the disorder of the source. */
-function letter(topology, one, component, labels, error, discard) {
-  const from = one.origin || (one.source !== one.component && labelOf(labels, one.source));
-  return h("li", { key: one.id }, error && h("strong", null, error),
-    h("p", { class: "facts" }, `${dayAndClock(one.at)} at `, words(`\`${one.component}\``, null, (name) => linkOf(topology, name), labels), from && `, from ${from}`,
-      one.lateness_needed_s > 0 && !component?.got_replays && !component?.needs_event_time && `; lateness_s = ${Math.ceil(one.lateness_needed_s)} would have kept it`),
-    fields(one.values), one.state !== null && one.state !== undefined && h("details", null, h("summary", null, "State"), h("code", null, shown(one.state))),
-    discard && h("p", { class: "facts identity" }, h("code", null, one.id),
-      h("button", { type: "button", "aria-label": `Discard dead letter ${one.id}`, onclick: discard }, "Discard")));
+function letter(topology, stored, component, labels, error, discard) {
+  const from = stored.origin || (stored.source !== stored.component && labelOf(labels, stored.source));
+  return h("li", { key: stored.id }, error && h("strong", null, error),
+    h("p", { class: "facts" }, `${dayAndClock(stored.at)} at `, words(`\`${stored.component}\``, null, (name) => linkOf(topology, name), labels), from && `, from ${from}`,
+      stored.lateness_needed_s > 0 && !component?.got_replays && !component?.needs_event_time && `; lateness_s = ${Math.ceil(stored.lateness_needed_s)} would have kept it`),
+    fields(stored.values), stored.state !== null && stored.state !== undefined && h("details", null, h("summary", null, "State"), h("code", null, shown(stored.state))),
+    discard && h("p", { class: "facts identity" }, h("code", null, stored.id),
+      h("button", { type: "button", "aria-label": `Discard dead letter ${stored.id}`, onclick: discard }, "Discard")));
 }
 
 const fields = (values) => h("dl", null, Object.entries(values).map(([name, value]) => h("div", null, h("dt", null, name), h("dd", null, h("code", null, shown(value))))));
