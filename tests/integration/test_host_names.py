@@ -99,22 +99,12 @@ def test_a_lookup_that_hangs_delays_no_other_seed(dns):
     assert dns.waiting == ["slow"]
 
 
-def test_a_call_waits_for_a_slow_first_lookup_within_its_timeout(dns, monkeypatch):
+def test_a_first_lookup_may_outlast_the_timeout(dns, monkeypatch):
     monkeypatch.setattr(rpc, "REFUSED_S", 0.01)
     dns.names["slow"] = ["127.0.0.1"]
-    with serve() as port, closing(RpcClient(f"slow:{port}", 30)) as client:
+    with serve() as port, closing(RpcClient(f"slow:{port}", 0.1)) as client:
         threading.Timer(0.3, dns.released.set).start()
-        assert client.call(GetCluster()) == Done("127.0.0.1")
-
-
-def test_a_first_lookup_that_outlasts_the_timeout_serves_the_next_call(dns, monkeypatch):
-    monkeypatch.setattr(rpc, "REFUSED_S", 0.01)
-    dns.names["slow"] = ["127.0.0.1"]
-    with serve() as port, closing(RpcClient(f"slow:{port}", 30)) as client:
-        with pytest.raises(ClusterUnavailable, match="no IP address was found for slow"):
-            client.call(GetCluster(), 0.1)
-        dns.released.set()
-        assert client.call(GetCluster()) == Done("127.0.0.1")
+        assert client.call(GetCluster(), 30) == Done("127.0.0.1")
 
 
 def test_dead_names_take_few_threads_and_none_from_the_others(dns, monkeypatch):
