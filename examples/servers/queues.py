@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import shutil
 import subprocess
 import tempfile
@@ -69,11 +68,35 @@ class ElasticMq(Emulator):
         self.argv = ["java", *JAVA, f"-Dconfig.file={settings}", "-cp", jars, "org.elasticmq.server.Main"]
 
     def start(self) -> None:
+        """Return once all queues have their messages again.
+
+        The server restores them after it has "started". After 5 s it gives up, and leaves a queue empty for that run.
+        """
         log = self.directory / "log"
-        with contextlib.suppress(FileNotFoundError):
-            log.unlink()
-        super().start()
-        wait_until_started(self.process, log)
+        queues = count_queues(log)
+        while True:
+            log.unlink(missing_ok=True)
+            super().start()
+            wait_until_started(self.process, log)
+            if wait_until_restored(log, queues):
+                return
+            self.kill()
+
+
+def count_queues(log: Path) -> int:
+    """Return how many queues ElasticMQ had in the run that wrote this log."""
+    if not log.exists():
+        return 0
+    return log.read_text().count("Creating queue")
+
+
+def wait_until_restored(log: Path, queues: int) -> bool:
+    """Return False if ElasticMQ has given up."""
+    while (text := log.read_text()).count("messages in queue") < queues:
+        if "Failed to restore" in text:
+            return False
+        time.sleep(0.05)
+    return True
 
 
 class Pstest(Emulator):
