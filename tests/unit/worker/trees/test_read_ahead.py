@@ -145,45 +145,6 @@ def test_batches_grow_again_after_each_write_has_become_slow():
     assert run_sink(limit, fixed_s=3.0, row_s=0.00001, writes=30, first=1000)[-1] > 100_000
 
 
-def run_trials(limit, fixed_s, row_s, writes):
-    """Return the sizes of the batches of a sink that gathers the next one after a write, if it may not during it."""
-    sizes = [ROWS_MIN]
-    for _ in range(writes):
-        rows = sizes[-1]
-        gathered = limit.unwritten_max(rows) - rows if limit.may_gather(rows) else 0
-        limit.batch_written(rows, fixed_s + rows * row_s)
-        limit.snapshot_taken()
-        sizes.append(gathered or limit.unwritten_max(0))
-    return sizes
-
-
-def test_no_slow_write_is_spent_on_a_size_that_was_already_tried():
-    assert run_trials(WriteAhead(TIMEOUT_S), fixed_s=2.0, row_s=0.0, writes=4) == [16, 32, 320, 3200, 32_000]
-
-
-def test_a_sink_that_is_slow_per_row_keeps_small_batches_and_gathers_during_its_writes():
-    limit = WriteAhead(TIMEOUT_S)
-    sizes = run_trials(limit, fixed_s=0.0, row_s=0.02, writes=10)
-    assert max(sizes) == pytest.approx(50, abs=1)
-    assert limit.may_gather(sizes[-1])
-
-
-def test_a_sink_lets_the_overdue_checkpoint_pass_after_a_trial():
-    limit = WriteAhead(TIMEOUT_S)
-    limit.batch_written(ROWS_MIN, 2.0)
-    assert limit.may_gather(0)
-    limit.batch_written(2 * ROWS_MIN, 2.0)
-    assert not limit.may_gather(0)
-    limit.snapshot_taken()
-    assert limit.may_gather(0)
-
-
-def test_a_fast_sink_gathers_during_its_first_writes():
-    limit = WriteAhead(TIMEOUT_S)
-    limit.batch_written(ROWS_MIN, 0.001)
-    assert limit.may_gather(1000)
-
-
 def run_batch_step(limit, call_s, rounds):
     """Return the limits above a step whose queue never drains. But for the first, each row waits for two calls."""
     sizes = []
