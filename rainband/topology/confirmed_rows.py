@@ -76,8 +76,14 @@ def limited_components(plan: Plan) -> frozenset[str]:
 
 
 def find_largest_batch(plan: Plan, spout: str) -> int:
-    """Return the most rows that a bolt below the spout takes in one `execute_batch`, or 0 if none has that."""
+    """Return the most rows that a bolt below the spout takes in one `execute_batch`, or 0 if none has that.
+
+    It is also 0 if a blocking or async bolt takes single rows. Its calls empty the queues as a batch does, so the spout
+    would read a whole batch ahead of a bolt that may need minutes for it.
+    """
     bolts = [plan.components[name] for name in plan.downstream(spout)]
+    if any(bolt.runs_off_loop and not bolt.emits_batches and bolt.sink_key is None for bolt in bolts):
+        return 0
     sizes = [Config({**plan.config, **bolt.config})[BATCH_SIZE] for bolt in bolts if bolt.emits_batches]
     return int(max(sizes, default=0))
 
