@@ -239,6 +239,7 @@ def run_dense(seed: int, directory: Path | None = None, waits: bool = False, **k
     cluster = DenseCluster(seed, directory, waits, **kinds)
     cluster.play()
     for worker in cluster.workers.values():
+        worker.offloop.close()
         worker.keeper.close()
     return DenseOutcome(seed, "".join(cluster.violations[:1]), cluster.oracle.judged, cluster.oracle.restores)
 

@@ -330,7 +330,9 @@ class StateOracle(Oracle):
         last, self.last = self.last, checkpoint
         if last is None or last.generation != checkpoint.generation or any(part.disk for part in last.parts):
             return
-        if (spare := last.before) is not None and spare.generation == last.generation:
+        spare = last.before
+        # After a deploy the spare is a savepoint. Nimbus has its files, and its generation is that of another run.
+        if spare is not None and not spare.blobs and spare.generation == last.generation:
             if shared := spare.files & last.files:
                 self.wrong("C6", f"checkpoint {last.number} shares {min(shared)} with its spare {spare.number}")
             if gone := spare.files - self.files.keys():

@@ -57,7 +57,7 @@ def test_a_worker_that_misses_the_end_of_a_chain_is_found() -> None:
         assert any("C6" in violation for violation in pool.map(run_without_announcements, range(1, 5), 1))
 
 
-@pytest.mark.parametrize("seed", range(1, 161 if os.environ.get("RAINBAND_LONG") else 6, 4))
+@pytest.mark.parametrize("seed", range(1, 161, 4) if os.environ.get("RAINBAND_LONG") else (1, 5, 73))
 def test_slow_intervals_that_come_and_go_break_no_law(seed, monkeypatch):
     pauses_s = cycle([1.5, *[0.0] * 10])
     monkeypatch.setattr(pace, "pause_after_save", lambda took_s: next(pauses_s))
