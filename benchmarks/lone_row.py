@@ -21,7 +21,7 @@ from statistics import median
 from threading import get_ident
 from types import SimpleNamespace
 from typing import Any, NamedTuple
-from unittest.mock import Mock, patch
+from unittest.mock import MagicMock, Mock, patch
 
 from confluent_kafka import KafkaError, Message
 
@@ -176,7 +176,7 @@ def run(case: Case, start: Callable[[], object], stop: Callable[[], object]) -> 
         written.extend(tups)
 
     with (
-        patch("confluent_kafka.Consumer"),
+        patch("confluent_kafka.Consumer", return_value=MagicMock(close=lambda: None)),
         patch.multiple(source, Waiter=topic, Watcher=Mock(return_value=watcher)),
         patch.multiple(KafkaSink, write=write, prepare=lambda sink, context: None, cleanup=lambda sink: None),
         patch.object(KafkaSink, "has_cheap_commits", return_value=True),
