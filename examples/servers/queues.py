@@ -91,7 +91,7 @@ def count_queues(log: Path) -> int:
 
 
 def wait_until_restored(log: Path, queues: int) -> bool:
-    """Return False if ElasticMQ has given up."""
+    """Wait until ElasticMQ has restored that many queues. Returns False if it gives up."""
     while (text := log.read_text()).count("messages in queue") < queues:
         if "Failed to restore" in text:
             return False

@@ -65,7 +65,7 @@ class NimbusCore:
     `require_bundle=False` is for in-process workers, which have the code. For `each_error`, see ErrorLog. `above` is an
     epoch that is already in use. `errors` and `totals` are those that an earlier Nimbus has saved, by topology id.
     With `writes_manifests`, the caller must do the writes that `checkpoints.manifests` asks for.
-    `is_durable=False` says that `store` ends with the process, so that health calls no rows safe that only it has.
+    `is_durable=False` means that `store` ends with the process, so health warns of confirmed rows in an outage.
     """
 
     def __init__(
