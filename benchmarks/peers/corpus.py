@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
-CACHE = Path(os.environ.get("RAINBAND_BENCH_CACHE", Path(__file__).parents[2] / ".bench"))
+CACHE = Path(os.environ.get("RAINBAND_BENCH_CACHE", Path(__file__).resolve().parents[2] / ".bench"))
 
 
 @dataclass(frozen=True, slots=True)
