@@ -89,10 +89,12 @@ def test_the_readme_names_the_version_that_was_measured() -> None:
 
 
 def test_every_benchmark_on_the_page_names_its_release() -> None:
-    template = TEMPLATE.read_text()
-    measured_for_each_release = {"steady", "backlog", "everyday", "peers", "unacked", "scaling"}
-    for name in json.loads(RESULTS.read_text())["runs"].keys() - measured_for_each_release:
-        assert f"{{runs.{name}.rainband}}" in template
+    results = json.loads(RESULTS.read_text())
+    for number, run in enumerate(results["runs"].values()):
+        run["rainband"] = f"9.8.{number}"
+    text = page(TEMPLATE.read_text(), results)
+    for run in results["runs"].values():
+        assert f"| `{run['command']}` | {run['date']} | {run['rainband']}, {run['build']} |" in text
 
 
 @pytest.mark.parametrize(
