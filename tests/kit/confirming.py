@@ -17,6 +17,7 @@ from servers.kafka import CACHE, KafkaBroker
 from servers.postgres import LogicalPostgres
 
 from kit.needs import missing, started
+from rainband.connections.kafka import committed_offsets
 
 QUEUED = 3000
 PUSHED = 200
@@ -139,7 +140,7 @@ class Kafka(OwnSpout):
         from confluent_kafka import Consumer, TopicPartition
 
         with contextlib.closing(Consumer({**self.settings, "group.id": group})) as consumer:
-            return consumer.committed([TopicPartition("orders", 0)], timeout=120)[0].offset
+            return committed_offsets(consumer, [TopicPartition("orders", 0)], timeout=120)[0].offset
 
     def confirmed(self, job):
         return set(range(self.offset(job.name)))
