@@ -2,6 +2,7 @@
 
 import json
 import ssl
+import threading
 from collections import Counter
 from contextlib import closing
 from itertools import count
@@ -72,10 +73,18 @@ class SqsProxy(FlakyProxy):
             super().finish_request(secured, address)
 
 
+def find_receivers():
+    return {thread for thread in threading.enumerate() if thread.name == "rainband-queue-receiver"}
+
+
 @pytest.fixture
 def proxy(service, tmp_path):
+    earlier_receivers = find_receivers()
     with closing(SqsProxy(service.server.port, tmp_path)) as proxy:
         yield proxy
+        # A spout does not wait for its last poll. Closing the proxy could reset that connection just before its
+        # handshake, and then `wrap_socket` leaks the socket in early releases of Python 3.11.
+        until(lambda: find_receivers() <= earlier_receivers, find_receivers)
 
 
 def every(period, code):
