@@ -187,7 +187,8 @@ class StatefulLoad(Load):
         elif options.seed % 2 == 0:
             config["topology.state.url"] = "memory://hosts"
         if options.on_disk:
-            config["topology.state.memory.mb"] = 1
+            # Keys hold all their rows. Once each is larger than the budget, every few calls wait for a checkpoint.
+            config["topology.state.memory.mb"] = options.times
         builder = TopologyBuilder(self.name, config | self.more_config)
         total = max(1, options.roots // options.topologies)
         first = number * 10 * SPOUT_ROWS

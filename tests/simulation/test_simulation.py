@@ -73,6 +73,12 @@ def test_seeds_that_failed_once_do_not_fail_again(part: int) -> None:
     assert not bad, "\n".join(report(outcome, shrink=True) for outcome in bad[:3])
 
 
+@pytest.mark.skipif(not LONG, reason="set RAINBAND_LONG=1")
+def test_a_long_run_with_state_on_disk_ends_in_time() -> None:
+    outcome = run_seed(1, edition=10, stateful=True)
+    assert not outcome.violation, report(outcome, shrink=False)
+
+
 def test_one_seed_makes_one_trace_whatever_the_hashes_of_strings() -> None:
     code = "import sys; sys.path.insert(0, 'tests'); from simulation.campaign import run_seed; print(run_seed(7).hash)"
     hashes = {

@@ -412,13 +412,15 @@ class World:
 
         A source that had to begin anew gives its rows at its own pace: that time is its own. So is the time that
         the bolts need if a row becomes hundreds of tuples, of which the credit lets only a few through in each pass.
+        The tiny budget of state on disk holds the bolts back too, for a time that grows with the length of the run.
         """
         if not self.advance(self.healed_at + CONVERGE_S, self._in_place):
             raise Violation(f"L1: not in place {CONVERGE_S:.0f} s after the last fault: {self.describe()}")
         options = self.options
         tuples = max(sum(map(load.most, load.inputs)) for load in self.loads.values())
         pace_s = options.roots * (1.0 / options.rate + tuples / options.credit * options.pass_s)
-        if not self.advance(self.healed_at + CONVERGE_S + 2 * self.options.timeout_s + pace_s, self._converged):
+        converge_s = CONVERGE_S * (options.times if options.on_disk else 1)
+        if not self.advance(self.healed_at + converge_s + 2 * options.timeout_s + pace_s, self._converged):
             late_s = self.time - self.healed_at
             raise Violation(f"L2: not all is acked {late_s:.0f} s after the last fault: {self.describe()}")
         for _, submitted in self.finals():
