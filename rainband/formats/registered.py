@@ -18,9 +18,10 @@ from typing import Any
 from rainband import RetryLater, TopologyContext
 from rainband.formats.avro_schema import fastavro
 from rainband.formats.kinds import Avro, Json, Protobuf
+from rainband.formats.protobuf_types import find_type, read_type_path
 from rainband.formats.protobuf_values import of_protobuf
-from rainband.formats.registry import Codec, Registry
-from rainband.formats.schemas import FRAME, _read_avro, _references
+from rainband.formats.registry import FRAME, Codec, Registry
+from rainband.formats.schemas import _read_avro, _references
 
 FETCH_WAIT_S = 0.02
 FETCH_PAUSE_S = 0.2
@@ -94,24 +95,10 @@ def _protobuf_parser(client: Any, schema: Any) -> Codec:
 
     def parse(data: bytes) -> Any:
         stream = io.BytesIO(data)
-        path = [_read_index(stream) for _ in range(_read_index(stream))]  # to the message type within the file
-        names = [file.package] if file.package else []
-        types = file.message_type
-        for index in path or [0]:
-            names.append(types[index].name)
-            types = types[index].nested_type
-        return of_protobuf(class_of(pool.FindMessageTypeByName(".".join(names))).FromString(stream.read()))
+        name, _ = find_type(file, read_type_path(stream))
+        return of_protobuf(class_of(pool.FindMessageTypeByName(name)).FromString(stream.read()))
 
     return parse
-
-
-def _read_index(stream: io.BytesIO) -> int:
-    """Read a zigzag varint that is not negative."""
-    number = shift = 0
-    while (byte := stream.read(1)[0]) & 0x80:
-        number |= (byte & 0x7F) << shift
-        shift += 7
-    return (number | byte << shift) >> 1
 
 
 def _add_file(client: Any, pool: Any, schema: Any, name: str) -> Any:
