@@ -26,9 +26,12 @@ class Notices:
         self._given: set[tuple[str, str]] = set()
 
     def report(self, template: str, model: type, field: str) -> None:
+        self.report_field(template, field, model=model.__name__)
+
+    def report_field(self, template: str, field: str, **details: object) -> None:
         if (template, field) not in self._given:
             self._given.add((template, field))
-            self._notify(template.format(model=model.__name__, field=field))
+            self._notify(template.format(field=field, **details))
 
 
 @dataclass(frozen=True, kw_only=True)

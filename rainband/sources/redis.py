@@ -220,7 +220,10 @@ class StreamReader(Reader):
             return ()
         ids, records = zip(*entries, strict=True)
         messages = list(zip([stream] * len(ids), ids, strict=True))
-        return self.source.block(messages, records, lambda entry: f"{stream} entry {entry[1].decode()}")
+        block = self.source.block(messages, records, lambda entry: f"{stream} entry {entry[1].decode()}")
+        if self.source.context.decoder.format is None:
+            block.keys = lambda index: [name.decode(errors="replace") for name in records[index][::2]]
+        return block
 
     def wakeup(self) -> Wakeup | None:
         self.trickle.sleeps = True

@@ -41,6 +41,7 @@ class TableRecords:
         self.bytes_max = bytes_max
         self.offset, self.line, self.check = 0, 1, 0
         self.rows = 0  # of the whole file, if known
+        self.names: Sequence[str] = ()  # of all columns of a Parquet file
         self.batch: Any = ()
         self.batches: Iterator[Any] | None = None
 
@@ -67,6 +68,7 @@ class TableRecords:
             raw=lambda index: found.raw if isinstance(found := record(index), BadRecord) else found,
             state=lambda index: None if isinstance(record(index), BadRecord) else (path, None),
             layout=self.format if is_arrow else None,
+            keys=(lambda index: self.names) if is_arrow else None,
         )
 
     def unfinished(self) -> str:
@@ -86,6 +88,7 @@ class TableRecords:
         if isinstance(self.format, Parquet):
             rows = ParquetRows(self.content.file, path, self.decoder.fields)
             self.rows = rows.count
+            self.names = rows.names
             return rows.batches(self.offset)
         return self._avro() if isinstance(self.format, Avro) else self._whole()
 
