@@ -7,13 +7,15 @@ from dataclasses import dataclass
 from enum import Enum, EnumType
 from functools import cached_property, partial
 from importlib import import_module
+from operator import attrgetter
 from types import NoneType
 from typing import Any, get_args
 
 from rainband import Tuple, UsageError
 from rainband.formats import Fields
-from rainband.formats.plain import missing_as_none
-from rainband.streams.elements import fields_of, record_of
+from rainband.formats.plain import Columns, columns_of, missing_as_none, types_of
+from rainband.messaging.columns import columns_of_dicts
+from rainband.streams.elements import attributes_of, fields_of, record_of
 
 LIBRARIES = {"pd": "pandas", "pl": "polars", "pa": "pyarrow", "np": "numpy"}
 EXACT_FLOAT = 2**53
@@ -32,9 +34,8 @@ def table_kind(annotation: object) -> str:
 
 def table_of(kind: str, elements: Iterable[Any], fields: Sequence[str]) -> Any:
     """A table with a row for each element. `fields` are those of their stream, if they are known."""
-    records = [record_of(element, fields) for element in elements]
-    names = dict.fromkeys([name for record in records for name in record] or fields)
-    columns = {name: [record.get(name) for record in records] for name in names}
+    elements = list(elements)
+    columns = columns_of_alike(elements, fields) or columns_of_any(elements, fields)
     library, name = kind.split(".")
     table = getattr(import_module(library), name)
     if library == "pandas":
@@ -48,6 +49,30 @@ def table_of(kind: str, elements: Iterable[Any], fields: Sequence[str]) -> Any:
         return make({name: with_dicts(values) for name, values in columns.items()})
 
 
+def columns_of_any(elements: list[Any], fields: Sequence[str]) -> Columns:
+    """The values of the elements by field, with None where an element lacks one."""
+    records = [record_of(element, fields) for element in elements]
+    names = dict.fromkeys([name for record in records for name in record] or fields)
+    return {name: [record.get(name) for record in records] for name in names}
+
+
+def columns_of_alike(elements: list[Any], fields: Sequence[str]) -> Columns | None:
+    """Like `columns_of_any`, but without a dict for each element. None unless all have the same class and fields."""
+    kinds = set(map(type, elements))
+    if len(kinds) != 1:
+        return None
+    kind = kinds.pop()
+    if kind is dict:
+        values = columns_of_dicts(elements)
+        return None if values is None else dict(zip(elements[0], values, strict=True))
+    if issubclass(kind, Tuple):
+        return columns_of(elements) if len(set(map(attrgetter("fields"), elements))) == 1 else None
+    names = attributes_of(kind)
+    if not names or not set(fields) <= set(names):
+        return None
+    return {name: list(map(attrgetter(name), elements)) for name in fields or names}
+
+
 def for_pandas(values: list[Any]) -> Any:
     """Beside a None, pandas makes floats of integers. That would round a long one, such as an id."""
     if set(map(type, values)) == {int, NoneType} and any(value and abs(value) > EXACT_FLOAT for value in values):
@@ -57,7 +82,7 @@ def for_pandas(values: list[Any]) -> Any:
 
 def has_mixed_tuple(values: Sequence[Any]) -> bool:
     """Whether there is one like the key ("tea", 3). Arrow refuses it, and Polars makes text of the number."""
-    if {list, tuple}.isdisjoint(map(type, values)):
+    if {list, tuple}.isdisjoint(types_of(values)):
         return False
     nested = [value for value in values if type(value) in (list, tuple)]
     kinds = {type(part) for value in nested if type(value) is tuple for part in value} - {NoneType}

@@ -9,8 +9,9 @@ import polars as pl
 import pyarrow as pa
 import pytest
 
-from rainband import Tumbling
-from rainband.streams import StreamBuilder, run_stream
+from rainband import Tumbling, Tuple
+from rainband.streams import StreamBuilder, Windowed, run_stream
+from rainband.streams.frames import columns_of_alike, columns_of_any
 
 
 @pytest.mark.parametrize("kind", [pd.Series, pl.Series, np.ndarray, "pd.Series[float]"])
@@ -58,3 +59,23 @@ def test_the_counts_of_a_top_stay_numbers_in_a_table():
     words = StreamBuilder("top").source(["tea"], event_time=len).key_by(str)
     top = run_stream(words.window(Tumbling(60), lateness_s=0).top(1))
     assert top.to_polars()["value"].to_list() == [[{"field_0": "tea", "field_1": 1}]]
+
+
+@pytest.mark.parametrize(
+    ("elements", "fields", "are_alike"),
+    [
+        ([Order(1, 2, Size.SMALL), Order(None, 3, Size.SMALL)], (), True),
+        ([Order(1, 2, Size.SMALL)], ("cents", "id"), True),
+        ([Windowed("tea", 3, 0.0, 60.0)], ("value", "key"), True),
+        ([Tuple.of(["tea", 3], ["item", "cents"])] * 2, ("other",), True),
+        ([{"item": "tea", "cents": 3}, {"item": "jam", "cents": None}], (), True),
+        ([Windowed("tea", 3, 0.0, 60.0)], ("a", "b", "c", "d"), False),
+        ([Tuple.of(["tea"], ["item"]), Tuple.of([3], ["cents"])], (), False),
+        ([{"item": "tea", "cents": 3}, {"cents": 4, "item": "jam"}], (), False),
+        ([{"id": 1}, Order(1, 2, Size.SMALL)], (), False),
+        ([1, 2], (), False),
+    ],
+)
+def test_elements_of_one_shape_are_read_by_column(elements, fields, are_alike):
+    expected = columns_of_any(elements, fields) if are_alike else None
+    assert repr(columns_of_alike(elements, fields)) == repr(expected)
