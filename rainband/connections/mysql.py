@@ -21,7 +21,7 @@ SESSION = (
 
 
 class MySqlAddress(Address):
-    """The address of a database. TLS has no URL scheme of its own here: any `tls`, even an empty one, requires it."""
+    """The address of a database. `mysql+ssl://` requires TLS, and so does any `tls`, even an empty one."""
 
     def __init__(self, who: str, url: str, secret: str, tls: Mapping[str, str] | None) -> None:
         super().__init__(who, MYSQL, url, secret)
@@ -36,7 +36,9 @@ class MySqlAddress(Address):
         if options.keys() - {*TLS_OPTIONS, "charset"}:
             raise UsageError(f"{self.who}: its URL has an unknown option", "Remove it. To require TLS, pass tls=")
         files = {name: options[option] for option, name in TLS_OPTIONS.items() if option in options}
-        return files | (self.required_tls or {}) if files else self.required_tls
+        if files or server.has_tls:
+            return files | (self.required_tls or {})
+        return self.required_tls
 
     def connect(self, server: Server) -> Connection:
         """Log in, reading the TLS files again. Raises ConnectionError or UsageError."""

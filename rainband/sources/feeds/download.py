@@ -92,6 +92,8 @@ class Download:
     def _guard(self, request: Any) -> None:
         """Called before the first request, and before each that follows a redirect."""
         self.origin = self.origin or str(request.url)
+        if self.server.has_tls and request.url.scheme != "https":
+            raise ConnectionError("it redirects to a URL without TLS")
         if not keeps_credentials(self.origin, str(request.url)):
             self.elsewhere = str(request.url)
             for name in self.private:

@@ -35,7 +35,7 @@ class PresentReader(Reader):
 
     def _open(self) -> None:
         source = self.source
-        connection = self.connections.enter_context(closing(connect(self.server.url)))
+        connection = self.connections.enter_context(closing(connect(self.server)))
         catalog = Catalog(connection, exact=bool(source.exact_values))
         tables = {table.oid: table for table in [catalog.table(name, needs_key=True) for name in source.tables]}
         for table in tables.values():

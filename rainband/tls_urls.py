@@ -1,0 +1,35 @@
+"""Recognizes the ways in which a URL asks for TLS, so that no connector overlooks one."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from urllib.parse import unquote
+
+from rainband.errors import UsageError
+
+TLS_SUFFIXES = {"ssl", "tls", "https"}
+TLS_OPTION = re.compile(r"ssl|tls|https|secur|encrypt|cert|verify|(?:key|trust).?store|^ca(?:$|[_.-]|file|path)")
+TLS_SWITCH = re.compile(r"(?:use|enable)?[_.-]?(?:ssl|tls|https|secure)[_.-]?(?:enabled)?")
+ON = ("true", "1", "yes", "on")
+OFF = ("false", "0", "no", "off")
+
+
+def split_scheme(scheme: str) -> tuple[str, list[str], bool]:
+    """Split a scheme such as `stomp+nio+ssl` into its name, its other suffixes, and whether one asks for TLS."""
+    name, *suffixes = scheme.lower().split("+")
+    others = [suffix for suffix in suffixes if suffix not in TLS_SUFFIXES]
+    return name, others, others != suffixes
+
+
+def find_tls_options(query: str) -> list[tuple[str, str]]:
+    """Return the names and values of the options in a URL's query that are about TLS."""
+    options = [unquote(option).partition("=") for option in re.split("[&;]", query)]
+    return [(name, value) for name, _, value in options if TLS_OPTION.search(name.lower())]
+
+
+def refuse_tls_options(who: str, options: Iterable[tuple[str, str]], fix: str, *, has_tls: bool) -> None:
+    """Raise UsageError for these options, which the client would ignore, unless they only confirm `has_tls`."""
+    for name, value in options:
+        if not (TLS_SWITCH.fullmatch(name.lower()) and value.lower() in (ON if has_tls else OFF)):
+            raise UsageError(f"{who}: its URL has the option {name:.40}, which would be ignored", fix)
