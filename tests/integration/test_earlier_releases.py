@@ -16,6 +16,7 @@ steps = sample_fixture("steps.zip", is_costly=True, takes_oldest=False)
 chains = sample_fixture("chains.zip", is_costly=True)
 blocks = sample_fixture("blocks.zip", is_costly=True)
 logs = sample_fixture("logs.zip", is_costly=True)
+held = sample_fixture("held.zip", is_costly=True)
 
 SOURCES = "iterable webhook postgres_growing mariadb_growing postgres_changes kafka redis rabbitmq mqtt".split()
 
@@ -93,3 +94,18 @@ def test_long_lists_and_window_blocks_continue(blocks):
     with shop_job.cluster_of(blocks, corrected="yes") as client:
         for name in blocks_job.NAMES:
             check_shop(client.topology(name), blocks, name)
+
+
+def test_a_job_on_committed_offsets_continues(held):
+    import held_job as job
+    import sources_job
+
+    if not (CACHE / "jars").is_dir():
+        missing("there is no Kafka")
+    numbers = [*sources_job.FIRST, *sources_job.SECOND]
+    with sources_job.kafka() as (_, send, server), job.cluster_of(held, server, service="up") as client:
+        running = client.topology("offsets")
+        send(sources_job.SECOND)
+        running.wait_until(lambda now: now.workers_running and job.count_committed(server) == len(numbers), 120)
+        running.wait_until(lambda _: len(sources_job.kept(running)) >= len(numbers), 120)
+        assert sorted(sources_job.kept(running)) == numbers

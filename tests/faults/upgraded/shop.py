@@ -9,7 +9,7 @@ import attrs
 import msgspec
 import pydantic
 
-from rainband import Last, MapState, Sessions, Sliding, StatefulBolt, Tumbling
+from rainband import Last, ManualBolt, MapState, Sessions, Sliding, StatefulBolt, Tumbling
 from rainband.sinks import FileSink
 from rainband.sources import FileSpout
 from rainband.streams import StreamBuilder
@@ -65,6 +65,27 @@ class Visitors(StatefulBolt):
         self.emit([tup["buyer"], len(self.seen)])
 
 
+class Batcher(ManualBolt):
+    """Holds its tuples until the next tick, so that checkpoints have some."""
+
+    outputs = ("buyer", "second")
+
+    def prepare(self, context):
+        self.batch = []
+
+    def execute(self, tup):
+        self.batch.append(tup)
+
+    def tick(self):
+        batch, self.batch = self.batch, []
+        for tup in batch:
+            self.emit([tup["buyer"], tup["second"]], anchors=tup)
+            self.ack(tup)
+
+    def on_end(self):
+        self.tick()
+
+
 def add_cents(total, order):
     return total + order.cents, {"buyer": order.buyer, "total": total + order.cents}
 
@@ -109,4 +130,7 @@ def topology(rows: str, out: str, follow: bool):
         stream.write(FileSink(Path(out, name)), name=f"write-{name}")
     by_buyer.to("visitors", Visitors(), fields=["buyer", "cents", "second"])
     builder.set_bolt("write-visitors", FileSink(Path(out, "visitors"))).shuffle_grouping("visitors")
+    builder.set_spout("rows", FileSpout(rows, outputs=["buyer", "second"], follow=follow))
+    builder.set_bolt("batcher", Batcher(), config={"topology.tick.tuple.freq.secs": 1}).shuffle_grouping("rows")
+    builder.set_bolt("write-held", FileSink(Path(out, "held"))).shuffle_grouping("batcher")
     return builder.create_topology()
