@@ -4,9 +4,9 @@ The methods of `stream` and `keyed` only record `steps`, each with its `traits`.
 `assembly` adds the bolts to an ordinary topology. `ordering` splits a keyed bolt where a retry would reorder later
 state. Within a bolt, an element goes from function to function along `links`.
 
-`assembly` knows only the graph. Each kind of bolt is a subclass of `Steps` (`bolts`), which looks at its `surroundings`
-to choose its partial results and to connect itself. `bolt_options` gives it the options of its steps, and `inlets` has
-the rules by which tuples become elements.
+Each kind of bolt is a subclass of `Steps` (`bolts`), which looks at its `surroundings` to choose its partial results
+and to connect itself. `bolt_options` gives it the options of its steps, and `inlets` has the rules by which tuples
+become elements.
 
 The engine hands a bolt all that has arrived, and runs a compiled loop over that list. Each element passes all links
 before the next one begins. So side effects keep their order, a bad element fails alone without a second call for the
