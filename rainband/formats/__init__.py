@@ -13,6 +13,9 @@ A source reads a record in five steps. Each has its own files, and knows nothing
 `decoding.py` and `csv_rows.py` drive the last four, by column wherever the data is tidy. `model_calls.py` knows how to
 call a model, and `whole_records.py` and `passed_on.py` have the special cases of pydantic. What a source wants from its
 rows is a frozen `SourceOptions` in its `Fields`, and `find_needs` tells the source how much of a record to fetch.
+
+A model's code runs once per record, in the spout. Each reader rebuilds an equal instance from the row and its
+remainder, by a *recipe* that says which code has to run again.
 """
 
 from rainband.formats.converting import NULLS

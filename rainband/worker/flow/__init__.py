@@ -26,4 +26,8 @@ until it has 512 tuples, and the spouts skip passes, for 10 ms at most, until th
 pending limit waits until a quarter of it is free. Otherwise the acks of one frame would become a small frame to each
 peer, and their acks smaller ones. A spout whose shuffle keeps rows in its worker waits up to 25 ms for room there.
 Otherwise two workers would fill each other's inboxes, and nearly all rows would cross.
+
+For a bolt with a `Combiner`, the sender pre-aggregates by key, and sends one *partial result* per key. It flushes them
+before each barrier, so it has no state to save. The receiver adds counts and sums to its state without calling the bolt
+(`bolts/merging.py`).
 """

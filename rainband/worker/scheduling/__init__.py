@@ -10,4 +10,9 @@ Shuffle follows load. Credit comes too late for that: a slow task holds all pend
 workers report for how long each queue lasts, and a task that is far behind the best gets a share by its speed
 (`loads.py`). They also report how fast they send, so each can serve its own tasks first and send only its surplus away
 (`locality.py`).
+
+A worker sleeps when there is no work. A source wakes it through a file descriptor or a call
+(`spouts/sleeping_sources.py`). Occasional rows are read immediately, a steady flow is read at short intervals, and a
+source that cannot wake the worker is polled (`spouts/source_sleep.py`). A pass skips the Kafka partitions that have
+caught up, and the watermarks that nothing waits for.
 """
