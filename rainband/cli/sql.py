@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import heapq
 import math
+import shlex
 import shutil
 import sys
 import threading
@@ -21,6 +22,7 @@ from rainband.cli.daemons import log_to_stderr, stopped_by_signals
 from rainband.cli.exit_deadline import ExitDeadline
 from rainband.cli.failures import FirstErrors, late_rows, rows_lost
 from rainband.cli.local_run import REDRAW_S, gave_up, never_ran, watch
+from rainband.cli.one_core import Report, with_core_note
 from rainband.cli.output import escape_controls, one_line, print_note, print_result, print_text
 from rainband.cli.progress import wait_for_news
 from rainband.cli.sql_files import is_sql_file, load_query, query_in
@@ -83,6 +85,10 @@ def sql_command(
     last_rows = LastRows(topology.plan, False, "use rainband local FILE.sql --state DIR", deadline)
     if risk := last_rows.describe_risk():
         print_note(f"warning: {risk}")
+    report: Report = _stop_if_unread
+    if (workers := max(topology.plan.workers, *[step.executors for step in topology.plan.components.values()])) > 1:
+        file = shlex.quote(text) if is_sql_file(text) else "FILE.sql"
+        report = with_core_note(report, _note, f"rainband local {file} --processes -n {workers}")
     with stopped_by_signals(deadline.interrupt), deadline:
         with LocalCluster(secrets=secrets) as cluster:
             cluster._finishes_confirmed_rows = False
@@ -92,7 +98,7 @@ def sql_command(
             stopped = ""
             try:
                 wait = wait_for_news(cluster, topology)
-                stopped, was_drained = watch(running, errors, False, clock, until, _stop_if_unread, REDRAW_S, wait)
+                stopped, was_drained = watch(running, errors, False, clock, until, report, REDRAW_S, wait)
             finally:
                 last_rows.finish(cluster, _note, waits=not (stopped or OUTPUT_CLOSED.is_set()))
                 statistics = running.statistics()

@@ -47,6 +47,7 @@ from rainband.records.deploys import Submission
 from rainband.records.statistics import Statistics
 from rainband.topology.graph import Topology
 from rainband.topology.plan import Plan
+from rainband.topology.scaling_advice import warn_of_single_tasks
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -148,7 +149,7 @@ def load_code(options: SubmitOptions, output: DeployOutput) -> LoadedCode:
     )  # fmt: skip
     left_behind = modules_left_behind(topology, project, imports) if project else []
     check = UploadCheck(topology, project)
-    for warning in (*check.warn_of_code(), *warn_of_relative_outputs(topology)):
+    for warning in (*check.warn_of_code(), *warn_of_relative_outputs(topology), *warn_of_single_tasks(topology.plan)):
         output.note(f"warning: {warning}")
         output.warnings.append(warning)
     return LoadedCode(topology, project, fingerprint, tuple(variables | check.find_variables()), left_behind)

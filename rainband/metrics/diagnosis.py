@@ -41,6 +41,7 @@ HOT_KEY = 0.25  # of the tuples of its task
 FAILS = 0.5  # of its tuples: the bolt has a bug, or a service that it needs is down
 FAILS_MIN = 1.0  # per second
 WAITS = 0.15  # of the time in calls that neither compute nor wait for a processor
+HAS_ROOM = 0.5  # a worker whose loop is busy for less of its time
 STARVED = 0.4  # of the time without a processor, although there is work
 QUEUE_S = 1.0  # of work that waits for a busy task: it does not keep up
 SOME_WORK = 0.1  # of the time: a task that is busy for less does not fill its worker
@@ -359,10 +360,14 @@ def _scale_in_order(statistics: Statistics, terms: Terms, known: SourceTerms, ne
 def _more_workers(statistics: Statistics, terms: Terms, loads: Sequence[WorkerLoad], name: str, tasks: int) -> str:
     if full := _full_machine(loads):
         return full
-    more = statistics.workers_wanted + 1
+    workers, known = statistics.workers_wanted, terms.of(name)
+    has_room = any(load.loop < HAS_ROOM for load in statistics.worker_loads)
+    if has_room and known.divides and statistics.components[name].tasks < workers <= known.most_tasks:
+        return _with_rebalance("A worker has room, so give it more tasks", statistics, terms, None, {name: workers})
+    more = workers + 1
     if tasks >= more:
         return _with_rebalance("Spread it over more workers", statistics, terms, more, {})
-    executors = min(more, terms.of(name).most_tasks)
+    executors = min(more, known.most_tasks)
     return _with_rebalance("Give it more tasks and workers", statistics, terms, more, {name: executors})
 
 
