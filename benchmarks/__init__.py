@@ -11,6 +11,7 @@
 - `everyday/`: three jobs in each of rainband's forms, beside Pathway and bytewax.
 - `whole_jobs/`: orders with decimals, UUIDs and times from source to sink, beside a loop and Pathway.
 - `scaling`: one to eight workers, beside the loops of `bare_workers`.
+- `second_worker`: a stream and a query on one and two workers, beside two separate jobs.
 - `compare`: rainband and the engines in `peers/` in turn, which import nothing of this. `uncompiled`: the plain files.
 - `report`, `pages`: their results into docs/reference/benchmarks.md and the README, from `page.md` and `speed.md`.
 

@@ -46,6 +46,7 @@ COMPARISONS = {
     "pace": "benchmarks.pace",
     "ageing": "benchmarks.stores.ageing",
     "scaling": "benchmarks.scaling",
+    "second-worker": "benchmarks.second_worker",
     "peers": "benchmarks.compare",
     "bolts-beside-flink": "benchmarks.beside_flink",
 }
@@ -105,5 +106,5 @@ def flags() -> argparse.ArgumentParser:
     parser.add_argument("--rounds", type=int, default=5, help="all, and comparisons: how often each runs")
     parser.add_argument("--keys", type=int, help="large-state, moving-state: how many keys")
     parser.add_argument("--budget-mb", type=int, help="the same: topology.state.memory.mb")
-    parser.add_argument("--rows", type=int, help="kafka-backlog, growth, whole-jobs: how many rows")
+    parser.add_argument("--rows", type=int, help="kafka-backlog, growth, whole-jobs, second-worker: how many rows")
     return parser

@@ -41,6 +41,7 @@ RUN = {
     "combined": "peers --only combined",
     "unacked": "peers --no-acking",
     "scaling": "scaling",
+    "second-worker": "second-worker",
     "hop": "hop",
     "nimbus": "nimbus",
     "flink": "sql-changes-flink",

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import TYPE_CHECKING
 
-from rainband.records.statistics import Statistics
+if TYPE_CHECKING:
+    from rainband.records.statistics import Statistics
 
 BUSY = 0.5  # the share of time in user code, in all workers together
 BUSY_AFTER_S = 2.0  # a shorter run would not gain from starting processes
 
-Report = Callable[[Statistics], None]
+Report = Callable[["Statistics"], None]
 
 
 def with_core_note(report: Report, note: Callable[[str], None], command: str) -> Report:

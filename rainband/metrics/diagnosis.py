@@ -362,7 +362,8 @@ def _more_workers(statistics: Statistics, terms: Terms, loads: Sequence[WorkerLo
         return full
     workers, known = statistics.workers_wanted, terms.of(name)
     has_room = any(load.loop < HAS_ROOM for load in statistics.worker_loads)
-    if has_room and known.divides and statistics.components[name].tasks < workers <= known.most_tasks:
+    component = statistics.components[name]
+    if has_room and component.kind == "bolt" and known.divides and component.tasks < workers <= known.most_tasks:
         return _with_rebalance("A worker has room, so give it more tasks", statistics, terms, None, {name: workers})
     more = workers + 1
     if tasks >= more:

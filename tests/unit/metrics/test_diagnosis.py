@@ -327,3 +327,21 @@ def test_the_advice_names_no_rebalance_that_nimbus_refuses() -> None:
         cluster.close(timeout_s=0)
     assert "That is not possible yet: rows cannot have 2 tasks: its position()" in cure
     assert "rebalance" not in cure
+
+
+@pytest.mark.parametrize(("other_load", "options"), [(0.01, "-e score=2"), (0.7, "-n 3 -e score=3")])
+def test_an_idle_worker_gets_a_task_before_another_is_added(other_load, options):
+    components = {
+        "rows": ComponentStatistics("rows", kind="spout", tasks=1, blocked=0.9),
+        "score": ComponentStatistics("score", kind="bolt", tasks=1, executed_per_s=100),
+    }
+    seen = Statistics(
+        "shop",
+        window_s=5.0,
+        workers_wanted=2,
+        workers_running=2,
+        components=components,
+        tasks=(TaskStatistics(1, "score", "h", 1, busy=0.9),),
+        worker_loads=(WorkerLoad("h", 1, loop=0.9, cpu=0.9), WorkerLoad("h", 2, loop=other_load, cpu=other_load)),
+    )
+    assert diagnose(seen).cure.endswith(f"rainband rebalance shop {options}")
