@@ -20,7 +20,7 @@ def warn_of_single_tasks(plan: Plan) -> list[str]:
 def _warn_of_stream(plan: Plan) -> list[str]:
     option = f"parallelism={plan.workers}"
     problem = f"there are {plan.workers} workers, but each step has one task, so the slowest still uses one core"
-    fix = f'Write StreamBuilder("{plan.name}", {option}), and source(..., {option}) for several files or partitions'
+    fix = f"Write StreamBuilder(..., {option}), and source(..., {option}) for several files or partitions"
     return [f"{problem}. {fix}. {REORDERS}"]
 
 

@@ -28,7 +28,7 @@ def warn_of_query(workers, steps=1, sources=1):
 
 def test_a_stream_with_single_tasks_gets_the_line_to_write():
     (warning,) = warn_of_stream(3)
-    assert 'StreamBuilder("shop", parallelism=3)' in warning
+    assert "StreamBuilder(..., parallelism=3)" in warning
     assert warn_of_stream(3, sources=3) == [warning]
     assert warn_of_stream(1) == warn_of_stream(3, steps=3) == []
 
