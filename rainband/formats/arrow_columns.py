@@ -17,6 +17,7 @@ from rainband.formats.exactness import WRITTEN_AS_TEXT, have_digits, single_of
 from rainband.formats.fields import without_none
 from rainband.formats.json_writing import text_of
 from rainband.formats.plain import EPOCH, Columns, NanoTime, have_usual_offsets, moment_of, plain, plain_type, types_of
+from rainband.formats.script_types import ParquetType
 
 MISFITS = (ValueError, TypeError, ArithmeticError, arrow.ArrowNotImplementedError)
 JSON_TEXT = arrow.large_string()  # for lists and dicts whose items have no common type
@@ -55,6 +56,12 @@ class ColumnTypes:
             for note in get_args(without_none(annotation)[0])
             if isinstance(note, arrow.DataType)
         }
+        self.declared = {
+            name: note
+            for name, annotation in annotations.items()
+            for note in get_args(without_none(annotation)[0])
+            if isinstance(note, ParquetType)
+        }
         self.arrays: dict[str, tuple[list[Any], Any]] = {}  # each column of `choose` and its array, for `table`
 
     def choose(self, columns: Columns) -> None:
@@ -80,6 +87,8 @@ class ColumnTypes:
         return arrow.table(arrays)
 
     def _choices(self, name: str, values: list[Any]) -> Iterator[Any]:
+        if name in self.declared:
+            yield self.declared[name].written
         if name in self.types:
             yield self.types[name]
         if self.stated.get(name) in CHOICES:
@@ -108,6 +117,8 @@ class ColumnTypes:
         return True
 
     def _array(self, name: str, values: list[Any], choice: Any) -> Any:
+        if name in self.declared and choice is self.declared[name].written:
+            return _declared_array(name, values, self.declared[name])
         stated = self.stated.get(name)
         with _naming(name, choice):
             if (array := _convert_at_once(values, choice, stated)) is not None:
@@ -115,6 +126,14 @@ class ColumnTypes:
             return _checked(
                 [None if each is None else _as_stated(each, choice, stated) for each in map(plain, values)], choice
             )
+
+
+def _declared_array(name: str, values: list[Any], declared: ParquetType) -> Any:
+    try:
+        array = _checked(list(map(_for_arrow, values)), declared.storage)  # faster, and enough for most types
+    except MISFITS:
+        array = array_of(values, arrow.field(name, declared.storage))
+    return array.view(declared.written)
 
 
 def array_of(values: list[Any], field: Any) -> Any:

@@ -12,7 +12,9 @@ from types import NoneType
 from typing import Any
 from uuid import UUID
 
+from rainband.formats.embedded_json import parse_json
 from rainband.formats.plain import NanoTime, plain
+from rainband.messaging.json_text import JsonText
 
 SAME = frozenset((NoneType, bool, int, float, str, bytes))  # in Python and in BSON, but for the size of an int
 OBJECT_ID = re.compile(r"[0-9a-f]{24}")
@@ -80,6 +82,8 @@ def bson_value(value: Any, cuts_times: bool = False, depth: int = 1) -> Any:
         bson = _bson()
         codec = bson.CodecOptions(datetime_conversion=bson.DatetimeConversion.DATETIME_AUTO)
         return bson.decode(value.document, codec)["v"]
+    if kind is JsonText:
+        return bson_value(parse_json(value, Decimal), cuts_times, depth)
     if kind not in SAME:
         if kind is _bson().Int64:
             return value

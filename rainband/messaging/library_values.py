@@ -12,6 +12,8 @@ from datetime import datetime
 from importlib import import_module
 from typing import Any, NamedTuple
 
+from rainband.messaging.json_text import JsonText
+
 
 class Adapter(NamedTuple):
     """`build(library, *parts(value))` equals `value`. `parts` raises TypeError if something would be lost."""
@@ -197,6 +199,7 @@ ADAPTERS: dict[str, Adapter] = {
     "pendulum.DateTime": Adapter(
         lambda at: [datetime.combine(at, datetime.timetz(at))], lambda pendulum, at: pendulum.instance(at, tz=None)
     ),
+    "rainband.JsonText": Adapter(lambda text: [str(text)], lambda _, text: JsonText(text)),
     "bson.Int64": _from_text("Int64", int),
     "pydantic.SecretStr": _from_text("SecretStr", lambda secret: secret.get_secret_value()),
     **{name: _from_text(name.partition(".")[2]) for name in TEXT_TYPES},

@@ -7,7 +7,7 @@ import json
 import typing
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from functools import cache
+from functools import cache, lru_cache
 from itertools import count
 from typing import Any
 
@@ -91,6 +91,13 @@ def connect(functions: Iterable[Function] = ()) -> Connection:
     for function in functions:
         function.register(connection)
     return connection
+
+
+@lru_cache(maxsize=1024)
+def parse_type(kind: str) -> Any:
+    """Return DuckDB's object for a type, which has an `id`, and `children` if it is nested."""
+    with connect() as connection:
+        return connection.sql(empty({"value": kind})).types[0]
 
 
 def details(error: Exception) -> dict[str, str]:

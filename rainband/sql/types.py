@@ -21,6 +21,9 @@ NO_VALUES = '"NULL"'  # for a file without rows, because it fits every use
 SIGNED = ("TINYINT", "SMALLINT", "INTEGER", "BIGINT", "HUGEINT")
 INTEGERS = (*SIGNED, *[f"U{kind}" for kind in SIGNED])
 COARSE_TIMES = ("DATE", "TIMESTAMP_S", "TIMESTAMP_MS", "TIMESTAMP", TIMESTAMPTZ)  # no finer than a microsecond
+# By the `id` of DuckDB's type objects.
+ZONELESS_IDS = ("timestamp", "timestamp_s", "timestamp_ms", "timestamp_ns")
+NESTED_IDS = ("list", "array", "struct", "tuple", "map", "union")
 SQL_TYPES: dict[type, str] = {
     bool: "BOOLEAN",
     int: "BIGINT",
@@ -77,6 +80,34 @@ def _decimals(kind: str) -> int:
     return int(found[1]) if found else 0 if kind in (*INTEGERS, "BOOLEAN") else -1
 
 
+def list_parts(kind: Any) -> list[tuple[str, Any]]:
+    """Return the names and types that are directly inside a type object of DuckDB."""
+    if kind.id not in NESTED_IDS:
+        return []
+    parts: list[tuple[str, Any]] = kind.children
+    return parts[:1] if kind.id == "array" else parts[1:] if kind.id == "union" else parts  # without size or tag
+
+
+def find_leaves(kind: Any) -> set[str]:
+    """Return the ids of the simple types in a type object of DuckDB. That of JSON is "json"."""
+    if kind.id in NESTED_IDS:
+        return set().union(*[find_leaves(part) for _, part in list_parts(kind)])
+    return {"json" if str(kind) == "JSON" else kind.id}
+
+
+def replace_types(kind: Any, replacements: Mapping[str, str]) -> str:
+    """Spell a type object of DuckDB, with other simple types in place of those whose ids are in `replacements`."""
+    if find_leaves(kind).isdisjoint(replacements):
+        return str(kind)
+    if kind.id not in NESTED_IDS:
+        return replacements[kind.id]
+    parts = [(name, replace_types(part, replacements)) for name, part in list_parts(kind)]
+    if kind.id in ("list", "array"):
+        return f"{parts[0][1]}[{dict(kind.children).get('size', '')}]"
+    spelled = [f"{quote(name)} {part}" if name and kind.id != "map" else part for name, part in parts]
+    return f"{str(kind).partition('(')[0]}({', '.join(spelled)})"
+
+
 def is_optional(annotation: object) -> bool:
     return typing.get_origin(annotation) in (typing.Union, UnionType) and NoneType in typing.get_args(annotation)
 
@@ -108,3 +139,8 @@ def sql_type(annotation: Any) -> str:
 
 def columns_of(model: Any) -> dict[str, str]:
     return {name: sql_type(annotation) for name, annotation in Fields(of=model).types.items()}
+
+
+def make_model(types: dict[str, Any]) -> Any:
+    """Like a TypedDict, whose names need not be identifiers. A real one that is made here cannot be unpickled."""
+    return type("Row", (), {"__annotations__": types, "__required_keys__": frozenset()})

@@ -8,6 +8,7 @@ from typing import Any
 from rainband import TopologyContext, UsageError
 from rainband.connections.cassandra import quoted
 from rainband.formats.exactness import single_of
+from rainband.formats.intervals import parse_interval
 from rainband.sinks import fits
 from rainband.sinks.fits import Column, Fit
 
@@ -35,6 +36,10 @@ def _time_of_day(value: Any) -> time:
 def _duration(value: Any) -> Any:
     from cassandra.util import Duration
 
+    if type(value) is str and (interval := parse_interval(value)):  # which may have months
+        if min(interval) < 0 < max(interval):
+            raise ValueError("its parts have different signs")
+        return Duration(interval.months, interval.days, SIMPLE["bigint"](interval.microseconds * 1000))
     if type(value) is not timedelta:
         raise TypeError("it is not a timedelta")
     return Duration(0, 0, SIMPLE["bigint"](value // timedelta.resolution * 1000))

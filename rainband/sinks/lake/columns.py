@@ -8,13 +8,15 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
+from datetime import date
 from itertools import chain
 from typing import Any
 
 import pyarrow as arrow
 from msgspec import UNSET
 
-from rainband.formats.plain import Columns, plain
+from rainband.formats.plain import Columns, moment_of, plain
+from rainband.formats.script_types import in_utc
 from rainband.sinks.arrow_tables import schema_of_columns
 from rainband.sinks.lake.table import FIELDS_MAX, LakeTable, is_field_name, storable
 
@@ -216,6 +218,23 @@ def trimmed(value: Any, kind: Any, on_loss: Callable[[], None]) -> Any:
         return {name: trimmed(item, kind.item_type, on_loss) for name, item in simple.items()}
     if type(simple) is list and _has_items(kind):
         return [trimmed(item, _item_field(kind).type, on_loss) for item in simple]
+    return value
+
+
+def with_zones(values: list[Any], kind: Any) -> list[Any]:
+    """Give the zone UTC to the times and dates without one, wherever `kind` has a timestamp with a zone."""
+    return [_with_zone(value, kind) for value in values] if "tz=" in str(kind) else values
+
+
+def _with_zone(value: Any, kind: Any) -> Any:
+    if isinstance(value, date) and getattr(kind, "tz", None):
+        return in_utc(moment_of(value))
+    if isinstance(value, dict) and arrow.types.is_struct(kind):
+        return value | {field.name: _with_zone(value[field.name], field.type) for field in kind if field.name in value}
+    if isinstance(value, dict) and arrow.types.is_map(kind):
+        return {_with_zone(key, kind.key_type): _with_zone(item, kind.item_type) for key, item in value.items()}
+    if isinstance(value, list | tuple) and _has_items(kind):
+        return [_with_zone(item, _item_field(kind).type) for item in value]
     return value
 
 

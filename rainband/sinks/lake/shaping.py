@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from typing import Any, NamedTuple
@@ -13,6 +14,7 @@ from msgspec import UNSET
 from rainband import FailTuple, Tuple, UsageError
 from rainband.formats import text_of
 from rainband.formats.plain import Columns
+from rainband.formats.script_types import script_types_of
 from rainband.sinks.lake.columns import (
     as_spelled,
     case_clash,
@@ -24,10 +26,13 @@ from rainband.sinks.lake.columns import (
     new_fields,
     renamed,
     trimmed,
+    with_zones,
 )
 from rainband.sinks.lake.rows import DELETED, UNSET_IN
 from rainband.sinks.lake.table import CREATED, UNTYPED, LakeTable, is_field_name
 from rainband.sinks.table_sink import Deletions
+
+ZONELESS = re.compile(r"TIMESTAMP(?! WITH)|DATE")  # in a type of a script
 
 
 class Rules(NamedTuple):
@@ -128,7 +133,10 @@ class Shaper:
                 self.notify(f"Rows that set '{name}' are not written to '{self.table.name}', because {clash}")
 
     def fitted(self, columns: Columns, schema: Any, misfits: Collection[str]) -> Columns:
-        """Without the empty values that have no place yet, and with text for the columns that began without a type."""
+        """Without the empty values that have no place yet, and with text for the columns that began without a type.
+
+        A script's times get the zone UTC where the table needs one.
+        """
         fitted = dict(columns)
         for name in columns.keys() & misfits:
             kind = schema.field(name).type if name in schema.names else None
@@ -137,6 +145,9 @@ class Shaper:
         for name in columns.keys() & json.loads(self.table.properties().get(UNTYPED, "[]")):
             if name in schema.names and not arrow.types.is_timestamp(schema.field(name).type):
                 fitted[name] = [self._as_text(name, value) for value in columns[name]]
+        for name, declared in script_types_of(self.rules.of).items():
+            if name in fitted and name in schema.names and ZONELESS.search(declared):
+                fitted[name] = with_zones(fitted[name], schema.field(name).type)
         return fitted
 
     def _chosen(self, columns: Columns) -> dict[str, Any]:

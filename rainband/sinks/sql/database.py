@@ -38,6 +38,7 @@ class Table:
     }  # fmt: skip
     LOCKING: ClassVar[str] = ""
     vectors: Mapping[str, int] = {}  # the dimensions of the vector columns to create
+    script_types: Mapping[str, str] = {}  # DuckDB's types of the fields, if a SQL script writes the table
 
     def __init__(self, engine: Engine, name: str, schema: str | None, key: Sequence[str]) -> None:
         self.dialect = engine.dialect
@@ -51,6 +52,7 @@ class Table:
         self.unique: list[set[str]] = []
         self.is_own = False
         self.version: object = None
+        self.notify: Callable[[str], None] = lambda notice: None  # takes notices for the user, which may repeat
 
     # Its definition
 

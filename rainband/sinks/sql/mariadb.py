@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import timedelta
 from typing import Any, ClassVar
@@ -25,6 +25,14 @@ COMMENT = sql.text("""SELECT table_comment FROM information_schema.tables
 KEY_DEMANDS = """SHOW VARIABLES
     WHERE Variable_name IN ('sql_require_primary_key', 'innodb_force_primary_key') AND Value = 'ON'"""
 DURATION = re.compile(r"(2[4-9]|[3-9]\d|\d{3}):(\d\d):([\d.]+)")
+CLOCK = re.compile(r"\b(current_(timestamp|date|time)|now|curdate|curtime|sysdate|localtime(stamp)?)\b", re.IGNORECASE)
+OTHER_ZONE = """SELECT if(@@global.time_zone = 'SYSTEM', @@system_time_zone, @@global.time_zone) FROM DUAL
+    WHERE convert_tz('2026-01-01', '+00:00', @@global.time_zone) <> '2026-01-01'
+       OR convert_tz('2026-07-01', '+00:00', @@global.time_zone) <> '2026-07-01'"""
+DEFAULTS_IN_UTC = (
+    "In '{table}', the default of {columns} is the time in UTC, not in the server's zone {zone}, because the sink "
+    "needs UTC for the TIMESTAMP columns. Give each such column the type TIMESTAMP too, or emit its value"
+)
 # Errors about a row that drivers do not class as such: a bad time, no default, a bad geometry, no partition, SIGNAL in
 # a trigger, out of range, bad JSON, and CHECK in MySQL and in MariaDB.
 ROW_ERRORS = {1292, 1364, 1416, 1526, 1644, 1690, 3140, 3819, 4025}
@@ -100,6 +108,11 @@ class RowId(sql.types.UserDefinedType[int]):
         return "BIGINT UNSIGNED AUTO_INCREMENT INVISIBLE"
 
 
+def _has_clock_default(column: Mapping[str, Any]) -> bool:
+    """Whether a reflected column has a default that depends on the zone of the session."""
+    return not isinstance(column["type"], sql.TIMESTAMP) and bool(CLOCK.search(column.get("default") or ""))
+
+
 class MariaTable(Table):
     TYPES: ClassVar = Table.TYPES | {
         Kind.DECIMAL: sql.Numeric(65, 30), Kind.BYTES: mysql.LONGBLOB(), Kind.TIMESTAMP: mysql.DATETIME(fsp=6),
@@ -111,6 +124,8 @@ class MariaTable(Table):
     LOCKING = "FOR UPDATE"  # a lock for reading could not be raised while another task waits to alter the table
 
     def sql_type(self, name: str, kind: Kind, has_zones: bool) -> Any:
+        if self.script_types.get(name) == "UBIGINT":
+            return mysql.BIGINT(unsigned=True)
         if kind is Kind.BYTES and name in self.key:
             return mysql.VARBINARY(KEY_BYTES_MAX // len(self.key))
         if kind not in (Kind.TEXT, Kind.JSON):
@@ -147,6 +162,7 @@ class MariaTable(Table):
         found = self.reflected_columns(connection)
         self.numbered = {each["name"] for each in found if each.get("autoincrement")}
         self.not_null = {each["name"] for each in found if not each["nullable"]}
+        self.clock_defaults = [each["name"] for each in found if _has_clock_default(each)]
         self.packet_bytes: int = connection.exec_driver_sql("SELECT @@max_allowed_packet").scalar_one()
 
     def would_round(self, connection: Connection, old: Column, new: Column) -> bool:
@@ -175,7 +191,8 @@ class MariaTable(Table):
         return super().is_about_row(error) or bool(error.orig and ROW_ERRORS.intersection(error.orig.args[:1]))
 
     def store(self, connection: Connection, columns: Columns) -> None:
-        self._set_zone(connection, columns)
+        if self._set_zone(connection, columns):
+            self._report_clock_defaults(connection, columns)
         for name, values in columns.items():
             column = self.columns[name]
             if isinstance(column.sql_type, sql.TIMESTAMP) and name in self.not_null and None in values:
@@ -188,10 +205,20 @@ class MariaTable(Table):
         self._set_zone(connection, keys)
         super().delete(connection, keys)
 
-    def _set_zone(self, connection: Connection, names: Collection[str]) -> None:
-        """A value for a TIMESTAMP is read in the zone of the session."""
-        if any(isinstance(self.columns[name].sql_type, sql.TIMESTAMP) for name in names):
+    def _set_zone(self, connection: Connection, names: Collection[str]) -> bool:
+        """A value for a TIMESTAMP is read in the zone of the session. Returns whether that had to be set."""
+        has_timestamps = any(isinstance(self.columns[name].sql_type, sql.TIMESTAMP) for name in names)
+        if has_timestamps:
             connection.exec_driver_sql("SET time_zone = '+00:00'")
+        return has_timestamps
+
+    def _report_clock_defaults(self, connection: Connection, written: Collection[str]) -> None:
+        """Local times would avoid this, but they are ambiguous when the clocks go back."""
+        unwritten = [name for name in self.clock_defaults if name not in written]
+        if unwritten:
+            self.clock_defaults = []  # once is enough
+            if zone := connection.exec_driver_sql(OTHER_ZONE).scalar():
+                self.notify(DEFAULTS_IN_UTC.format(columns=", ".join(map(repr, unwritten)), table=self.name, zone=zone))
 
     def _check_size(self, name: str, value: str | bytes) -> None:
         """The server answers a statement that is too large by closing the connection, which looks like an outage."""
