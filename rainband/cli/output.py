@@ -64,18 +64,25 @@ class DeployOutput:
 
     @contextlib.contextmanager
     def printing_log(self) -> Iterator[None]:
-        """Print the warnings that the client logs during a deploy."""
+        """Print the warnings and the progress that the client logs during a deploy."""
 
         def print_warning(record: logging.LogRecord) -> bool:
             self.warn(f"warning: {record.getMessage()}")
             return False  # so that no handler prints it again
 
+        def print_progress(record: logging.LogRecord) -> bool:
+            self.note(record.getMessage())
+            return False
+
         log = logging.getLogger("rainband.deploy")
+        progress_log = logging.getLogger("rainband.progress")
         log.addFilter(print_warning)
+        progress_log.addFilter(print_progress)
         try:
             yield
         finally:
             log.removeFilter(print_warning)
+            progress_log.removeFilter(print_progress)
 
 
 def escape_controls(text: str) -> str:

@@ -15,6 +15,7 @@ and give `ComponentStatistics` or `TaskStatistics` a field of the same name.
 - `diagnosis`: what limits the speed.
 - `trends`: the last minute.
 - `proofs`, `health`: what a healthy topology must show, and the verdict: healthy, degraded or failing.
+- `held_logs`: replication slots that unfinished rows hold back.
 - `row_safety`: whether the rows of a finding are safe, which its advice says first.
 - `terms`: what the verdict and the advice know of the plan.
 
