@@ -144,6 +144,25 @@ def test_kafka_login_contract(kafka):
         )
 
 
+@pytest.mark.parametrize("password", ["in quotes", '"in quotes"'])
+def test_a_quoted_kafka_password_works_whether_or_not_the_quotes_belong_to_it(kafka, password):
+    names = [f"{name}-{len(password)}" for name in ("from", "to")]
+    for topic in names:
+        kafka.broker.create_topic(topic, 1)
+    kafka.set_password(password)
+    kafka.send(names[0], [(1, "a")])
+    options = {"servers": kafka.servers, "secret": "kafka", "settings": kafka.settings}
+    builder = TopologyBuilder("quoted")
+    builder.set_spout("from", KafkaSpout(names[0], of=Note, **options))
+    builder.set_bolt("to", KafkaSink(names[1], **options)).shuffle_grouping("from")
+    consumers = []
+    arrived = kafka.follow(names[1], consumers)
+    secrets = {"kafka": '#sasl.password=old\nsasl.password="in quotes"'}
+    with closing(consumers[0]), LocalCluster(secrets=secrets) as cluster:
+        cluster.submit(builder.create_topology())
+        until(lambda: arrived() == [(1, "a")])
+
+
 def register(registry, *states):
     state = {"type": "enum", "name": "State", "symbols": states}
     fields = [{"name": "id", "type": "int"}, {"name": "state", "type": state}, {"name": "text", "type": "string"}]

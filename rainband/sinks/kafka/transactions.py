@@ -13,8 +13,8 @@ since the last transaction (librdkafka's issues 5456 and 5511). Such a producer 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from functools import partial
 from operator import length_hint
 from sys import maxsize
@@ -24,7 +24,8 @@ from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, Topi
 
 from rainband import Batch, FailTuple, Tuple, UsageError
 from rainband.connections.freshness import Freshness
-from rainband.connections.kafka import call_with_deadline, committed_offsets, release
+from rainband.connections.kafka import call_with_deadline, committed_offsets, is_transient, release
+from rainband.sinks.kafka.timeouts import NO_GROUPS, NO_TRANSACTIONS, BrokerErrors
 from rainband.sinks.kafka.topics import DEFAULT_BYTES, TopicRules, describe_topics
 from rainband.sinks.refusals import find_refused, reason_of_value
 
@@ -63,6 +64,7 @@ class TopicProducer:
         self.producer_settings: dict[str, Any] = {}
         self.producer: Any = None
         self.group: Any = None
+        self.broker_errors = BrokerErrors(client.get("error_cb"))
 
     def fit_to_topics(self, names: Iterable[str]) -> bool:
         """Look up the topics that are new. Returns whether `producer_settings` have changed to suit them."""
@@ -152,6 +154,30 @@ class TopicProducer:
                 return
         raise TimeoutError(f"Kafka has not confirmed any message in {TIMEOUT_S:g} s")
 
+    def _group_settings(self, writer: str) -> dict[str, Any]:
+        return {**self.client, "group.id": writer, "enable.auto.commit": False, "error_cb": self.broker_errors.hear}
+
+    def _read_offset(self) -> Any:
+        """Return the offset that the task's consumer group has committed."""
+        with self._explaining_timeout(NO_GROUPS):
+            (offset,) = committed_offsets(self.group, [TopicPartition(self.topic, 0)], TIMEOUT_S)
+        return offset
+
+    @contextmanager
+    def _explaining_timeout(self, usual_reason: str) -> Iterator[None]:
+        """Replace a timeout in the block, which librdkafka does not explain, with one that names its likely reason."""
+        self.broker_errors.forget()
+        try:
+            yield
+        except (KafkaException, TimeoutError) as error:
+            if not is_transient(error):
+                raise
+            if self.producer is not None:
+                self.producer.poll(0)  # which delivers the errors of its connections
+            reason = self.broker_errors.describe() or usual_reason
+            cause = error.args[0].str() if isinstance(error, KafkaException) else error
+            raise TimeoutError(f"{reason} ({cause})") from None
+
     def _drop_producer(self) -> None:
         last_reference = [self.producer]  # its destructor waits for the client's threads
         self.producer = None
@@ -236,8 +262,8 @@ class TopicWriter(TopicProducer):
         self._disconnect()
         self.transactional_id = self.prefix + writer
         self._start_over()
-        self.group = Consumer({**self.client, "group.id": writer, "enable.auto.commit": False})
-        (found,) = committed_offsets(self.group, [TopicPartition(self.topic, 0)], TIMEOUT_S)
+        self.group = Consumer(self._group_settings(writer))
+        found = self._read_offset()
         self.writer, self.number = writer, int(found.offset)
         self.rows_written = int(found.metadata) if (found.metadata or "").isdigit() else None
 
@@ -259,8 +285,9 @@ class TopicWriter(TopicProducer):
         self.writer = None
         self._drop_producer()
         settings = {**NO_REBOOTSTRAP, **self.producer_settings, "transactional.id": self.transactional_id}
-        self.producer = Producer(settings)
-        self._call("init_transactions", TIMEOUT_S)
+        self.producer = Producer({**settings, "error_cb": self.broker_errors.hear})
+        with self._explaining_timeout(NO_TRANSACTIONS):
+            self._call("init_transactions", TIMEOUT_S)
         self._end_abandoned()
 
     def _end_abandoned(self) -> None:
@@ -323,6 +350,7 @@ class TopicWriter(TopicProducer):
 
         Raises FailTuple for those that the client itself refuses.
         """
+        self.broker_errors.forget()
         self._call("begin_transaction")
         refused = self.produce(tups, messages)
         waited_s = self._flush()
@@ -337,7 +365,10 @@ class TopicWriter(TopicProducer):
             if not self.producer.flush(1):
                 return waited_s
             self._raise_failure()  # messages behind a refused one would wait for ever
-        raise TimeoutError(f"Kafka has not confirmed the messages in {self.flush_s} s, so fewer are sent at a time")
+        problem = f"Kafka has not confirmed the messages in {self.flush_s} s"
+        if unreachable := self.broker_errors.describe():
+            raise TimeoutError(f"{problem}: {unreachable}")
+        raise TimeoutError(f"{problem}, so fewer are sent at a time")
 
 
 def _most_bytes(parts: list[Any]) -> int:

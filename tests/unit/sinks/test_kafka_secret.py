@@ -5,6 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from rainband import UsageError
+from rainband.connections.kafka_secret import KafkaSecret, parse_settings
 from rainband.sinks import KafkaSink
 
 
@@ -23,3 +24,37 @@ def test_weaker_acks_are_rejected_before_the_first_write():
     sink = KafkaSink("out", servers="127.0.0.1:9", settings={"acks": -1}, secret="kafka")
     with pytest.raises(UsageError, match=r"request\.required\.acks=0"):
         sink.prepare(SimpleNamespace(secret=lambda name: "request.required.acks=0"))
+
+
+def test_comments_and_quotes_work_as_in_a_dotenv_file():
+    text = """
+        #sasl.password=old
+        export security.protocol="SASL_SSL"
+        linger.ms=5  # a=b
+        sasl.username='a "b"' # the user
+        sasl.password="a \\"#\\" b"\r
+        ssl.ca.pem="first=
+second"
+    """
+    assert parse_settings(text) == {
+        "security.protocol": "SASL_SSL",
+        "linger.ms": "5",
+        "sasl.username": 'a "b"',
+        "sasl.password": 'a "#" b',
+        "ssl.ca.pem": "first=\nsecond",
+    }
+
+
+@pytest.mark.parametrize("password", ["a#b", "a #b", "#a", '"a', "a'", '"a"b"', "'a\"", r"a\nb", "${HOME}", ""])
+def test_other_passwords_are_taken_literally(password):
+    text = f'sasl.password={password}\nclient.id=shop"'
+    assert parse_settings(text) == {"sasl.password": password, "client.id": 'shop"'}
+
+
+def test_a_refused_login_is_tried_with_and_without_its_quotes():
+    secret = KafkaSecret(SimpleNamespace(secret=lambda name: 'sasl.password="a"\nacks="all"'), "kafka")
+    for password in "a", '"a"', "a":
+        settings = secret.read()
+        assert settings == {"sasl.password": password, "acks": "all"}
+        secret.note_refusal(settings)
+        secret.note_refusal(settings)  # a client reports each of its attempts
