@@ -29,7 +29,8 @@ ENDED_KEPT = 1000  # files that are gone are remembered for a while, because a l
 class Position(NamedTuple):
     """Where reading stands, and what identifies the file: the checksums of its first and of its last bytes so far.
 
-    `read_size` is the size at which the file was read to its end, or -1. The rest is for `ItemRecords`.
+    `read_size` is the size at which the file was read to its end, or -1. `target` is that of its `Entry`. The rest is
+    for `ItemRecords`.
     """
 
     offset: int = 0
@@ -43,10 +44,13 @@ class Position(NamedTuple):
     items: int = 0
     item_check: int = 0
     item_mark: str = ""
+    target: str = ""
 
     def to_tuple(self) -> tuple[object, ...]:
-        """Outside a document, it has the length that earlier releases expect."""
-        return self[:] if self.items else self[:-3]
+        """It ends with the last field that is in use, so it usually has the length that earlier releases expect."""
+        if self.target:
+            return self[:]
+        return self[:-1] if self.items else self[:-4]
 
     def fits(self, head: bytes) -> bool:
         return len(head) >= self.head_size and crc32(head[: self.head_size]) == self.head_check
@@ -70,7 +74,7 @@ class Tracked:
 
     @property
     def path(self) -> str:
-        return self.entry.path if self.entry is not None else path_of(self.name)
+        return self.entry.path if self.entry is not None and not self.entry.link else path_of(self.name)
 
 
 class Listing:
@@ -86,8 +90,8 @@ class Listing:
     def families(self) -> defaultdict[str, list[Entry]]:
         """The files that were free when it was first used, by `family_of`."""
         families = defaultdict(list)
-        for path, entry in self.free.items():
-            families[family_of(path)].append(entry)
+        for entry in self.free.values():
+            families[family_of(entry.link or entry.path)].append(entry)
         return families
 
     def claim(self, file: Tracked, candidates: Iterable[Entry | None]) -> bool:
@@ -100,7 +104,8 @@ class Listing:
                 continue
             is_unchanged = entry == file.entry or position.has_version_of(entry)
             if is_unchanged or not position.head_size or position.fits(self.head_of(entry)):
-                file.entry, file.position = self.free.pop(entry.path), position._replace(inode=entry.identity)
+                file.entry = self.free.pop(entry.path)
+                file.position = position._replace(inode=entry.identity, target=entry.target or position.target)
                 return True
         return False
 
@@ -127,16 +132,18 @@ class Tracker:
         known = [file for file in self.files.values() if not file.is_gone and file.name not in unlisted]
         self._find([file for file in known if file.position.head_size], listing)
         self._find([file for file in known if not file.position.head_size], listing)  # anything fits these
-        missed = [entry for entry in beside if entry.changed_at > self.since.get(_original_of(entry.path), inf)]
+        missed = [entry for entry in beside if entry.changed_at > self.since.get(_rotated_from(entry), inf)]
         new = [entry for entry in [*missed, *matching] if entry.path in listing.free]
         if self.rotated and new:
+            new = [entry for entry in new if not (entry.target and _continue_in_copy(entry, known, listing))]
             kin = _by_original([file.entry for file in known if file.entry and not file.is_gone])
             new = [entry for entry in new if not _is_copy(entry, kin, listing.head_of)]
-            new.sort(key=lambda entry: entry.changed_at if _original_of(entry.path) else inf)
+            new.sort(key=lambda entry: entry.changed_at if _rotated_from(entry) else inf)
         for entry in new:
-            names = (entry.path if number == 1 else f"{entry.path}//{number}" for number in count(1))
+            path = entry.link or entry.path
+            names = (path if number == 1 else f"{path}//{number}" for number in count(1))
             name = next(name for name in names if name not in self.used)
-            self.add(name, Position(inode=entry.identity, changed_at=entry.changed_at), entry)
+            self.add(name, Position(inode=entry.identity, changed_at=entry.changed_at, target=entry.target), entry)
 
     def forget_ended(self) -> None:
         """Free old names for new files. The engine must get a list of partitions before the next `update`."""
@@ -165,11 +172,30 @@ def family_of(path: str) -> str:
     return os.path.join(folder, re.split(r"\.|[-_]\d", name)[0])
 
 
-def _original_of(path: str) -> str:
+def original_of(path: str) -> str:
     """ "app.log" for app.log.2.gz, and "" for a name that is not that of a rotated file."""
     folder, name = os.path.split(path)
     found = ROTATED.fullmatch(name)
     return os.path.join(folder, found[1]) if found else ""
+
+
+def _rotated_from(entry: Entry) -> str:
+    """The followed path that a file was rotated away from, or ""."""
+    original = original_of(entry.path)
+    if original and entry.link:
+        return entry.link if original in (entry.target, original_of(entry.target)) else ""
+    return original
+
+
+def _continue_in_copy(entry: Entry, known: list[Tracked], listing: Listing) -> bool:
+    """If a link's new target begins with all of an earlier one, let that partition continue there, and return True."""
+    for file in reversed(known):
+        old = file.entry
+        if old is None or old.link != entry.path or old.target == entry.target or not file.position.head_size:
+            continue
+        if old.size <= entry.size and listing.head_of(entry).startswith(listing.head_of(old)):
+            return listing.claim(file, [entry])
+    return False
 
 
 def _by_original(entries: list[Entry]) -> defaultdict[str, list[Entry]]:
@@ -177,11 +203,11 @@ def _by_original(entries: list[Entry]) -> defaultdict[str, list[Entry]]:
     kin = defaultdict(list)
     for entry in entries:
         kin[entry.path].append(entry)
-        kin[_original_of(entry.path)].append(entry)
+        kin[_rotated_from(entry)].append(entry)
     return kin
 
 
 def _is_copy(entry: Entry, kin: defaultdict[str, list[Entry]], head_of: Callable[[Entry], bytes]) -> bool:
     """Whether a rotation is copying or compressing a known file into this one."""
-    original = _original_of(entry.path) or os.path.splitext(entry.path)[0]
+    original = _rotated_from(entry) or os.path.splitext(entry.path)[0]
     return any(head_of(other).startswith(head_of(entry)) for other in kin[original])

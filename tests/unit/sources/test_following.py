@@ -104,6 +104,67 @@ def test_each_line_counts_once_through_rotations_and_restarts(cluster, tmp_path,
     assert sorted(kept(running)) == sorted(log.lines)
 
 
+def point(link, target):
+    link.unlink(missing_ok=True)
+    link.symlink_to(target)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(6))
+def test_each_line_behind_a_link_counts_once_as_its_target_rotates_changes_and_returns(cluster, tmp_path, seed):
+    random, log = Random(seed), Log(tmp_path / "a")
+    for folder in "b", "c", "links":
+        (tmp_path / folder).mkdir()
+    is_folder_link = seed % 2
+    link = tmp_path / "links" / ("current" if is_folder_link else "web-3f.log")
+
+    def switch(folder):
+        log.path = tmp_path / folder / "app.log"
+        log.write(random.choice([0, 2]))
+        point(link, log.path.parent if is_folder_link else f"../{folder}/app.log")
+
+    switch("a")
+    spout = FileSpout(link / "app.log" if is_folder_link else link.parent / "*.log", follow=True)
+    running = cluster.submit(keeping(spout))
+    for _ in range(8):
+        cluster.advance(2)
+        assert running.errors() == ()
+        if is_down := random.random() < 0.4:
+            running.kill(wait_s=0, savepoint=tmp_path / "saved")
+        log.write(random.choice([0, 2]))
+        switch(random.choice("abc"))
+        for _ in range(random.randrange(4)):
+            log.write(random.choice([0, 1, 9]))
+            log.rotate(random.choice(["rename", "copy", "compress"]))
+        log.write(random.choice([0, 2, 30]))
+        if is_down:
+            running = cluster.submit(keeping(spout, random.randint(1, 3)), start_from=tmp_path / "saved")
+    cluster.advance(2)
+    assert sorted(kept(running)) == sorted(log.lines)
+
+
+@pytest.mark.parametrize("folder", [".", "days"])
+def test_a_link_to_the_newest_rotated_name_reads_each_file_once(cluster, tmp_path, folder):
+    (tmp_path / folder).mkdir(exist_ok=True)
+    running = cluster.submit(keeping(FileSpout(tmp_path / "app.log", follow=True)))
+    for days in [1], [2, 3]:
+        for day in days:
+            (target := tmp_path / folder / f"app.log.{day}").write_text(f"day {day}\n")
+            os.utime(target, (0, day))
+            point(tmp_path / "app.log", target)
+        cluster.advance(2)
+    assert kept(running) == [("day 1",), ("day 2",), ("day 3",)]
+
+
+def test_a_link_that_moves_to_a_longer_copy_continues_there(cluster, tmp_path):
+    running = cluster.submit(keeping(FileSpout(tmp_path / "latest.log", follow=True)))
+    for name, text in ("monday.log", "a\n"), ("tuesday.log", "a\nb\n"):
+        (tmp_path / name).write_text(text)
+        point(tmp_path / "latest.log", name)
+        cluster.advance(2)
+    assert kept(running) == [("a",), ("b",)]
+
+
 @pytest.mark.parametrize("follow", [True, False])
 def test_a_file_that_was_overwritten_meanwhile_is_a_gap(cluster, tmp_path, follow):
     (path := tmp_path / "a.log").write_text("old\n")

@@ -1,0 +1,76 @@
+"""Finds the files behind followed links: those that a link's target was rotated into, and its earlier targets.
+
+A link may be the file itself, as in Kubernetes, or one of its folders, such as `current` in a folder of releases.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterable
+from functools import cache
+
+from rainband.sources.files.finding import Entry, LocalFiles
+from rainband.sources.files.tracking import Tracked, family_of, original_of, path_of
+
+
+class Links:
+    """Resolves the links among local `files`. It looks at a file again only when that has changed."""
+
+    def __init__(self, files: LocalFiles) -> None:
+        self.files = files
+        self.resolved: dict[Entry, Entry] = {}
+
+    def extend(
+        self, matching: list[Entry], beside: list[Entry], known: Iterable[Tracked], is_own: Callable[[str], bool]
+    ) -> tuple[list[Entry], list[Entry]]:
+        """Return both lists with their targets. `beside` gains the files around those and the targets of `known` files.
+
+        Raises FileNotFoundError if a link changes meanwhile.
+        """
+        real_folder = cache(lambda folder: os.path.realpath(os.path.join(self.files.folder, folder)))
+        before = self.resolved
+        self.resolved = {entry: before.get(entry) or self._resolve(entry, real_folder) for entry in matching + beside}
+        matching = [self.resolved[entry] for entry in matching]
+        beside = [self.resolved[entry] for entry in beside]
+        links = {file.position.target: path_of(file.name) for file in known if file.position.target}
+        links |= {entry.target: entry.path for entry in matching if entry.target and is_own(entry.path)}
+        if not links:
+            return matching, beside
+
+        def locate(entry: Entry) -> str:
+            return entry.target or os.path.normpath(os.path.join(real_folder(""), entry.path))
+
+        listed = set(map(locate, matching))
+        beside = [entry for entry in beside if locate(entry) not in listed]
+        listed.update(map(locate, beside))
+        # A target that is reached only through a linked folder has its rotated files in `beside` already.
+        elsewhere = {target: link for target, link in links.items() if target != _in_real_folder(link, real_folder)}
+        return matching, beside + self._around(elsewhere, listed)
+
+    def _resolve(self, entry: Entry, real_folder: Callable[[str], str]) -> Entry:
+        target = _in_real_folder(entry.path, real_folder)
+        if os.path.islink(target):
+            target = os.path.realpath(target)
+        if target == os.path.normpath(os.path.join(real_folder(""), entry.path)):
+            return entry
+        if os.stat(target).st_ino != entry.inode:
+            raise FileNotFoundError(entry.path)
+        return entry._replace(target=target)
+
+    def _around(self, links: dict[str, str], listed: set[str]) -> list[Entry]:
+        """Return the files in the families of the targets, except those `listed`. `links` has the link by target."""
+        by_family = {family_of(target): target for target in links}
+        by_original = {original_of(target) or target: target for target in links}
+        folders = set(map(os.path.dirname, links))
+        entries = []
+        for entry in self.files.beside(folders, lambda path: path not in listed and family_of(path) in by_family):
+            target = by_original.get(original_of(entry.path) or entry.path) or by_family[family_of(entry.path)]
+            if entry.path in links:
+                target = entry.path
+            entries.append(entry._replace(target=target, link=links[target]))
+        return entries
+
+
+def _in_real_folder(path: str, real_folder: Callable[[str], str]) -> str:
+    folder, name = os.path.split(path)
+    return os.path.join(real_folder(folder), name)
