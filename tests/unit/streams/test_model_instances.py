@@ -479,6 +479,58 @@ def test_a_notice_names_a_redacted_field_that_the_row_itself_keeps(model):
     assert "replaces its field 'card', but the rows keep the original value" in notice.error
 
 
+def basket_model(is_fixed):
+    @dataclass
+    class Basket:
+        text: str | None
+        prices: str
+
+        def __post_init__(self):
+            self.text = FLAGS["tidy"](self.text)
+            self.parts = self.prices.split(FLAGS["separator"])
+
+        if is_fixed:
+            note: str = ""
+
+    return Basket
+
+
+def add_up(basket):
+    SEEN["totals"].append(sum(map(int, basket.parts)))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("changes_model", [True, False])
+@pytest.mark.parametrize(
+    ("text", "tidy", "hides"),
+    [
+        (" Ann@X ", lambda text: text.strip().lower(), False),
+        ("(030) 12-34", lambda text: "".join(filter(str.isdigit, text)), False),
+        (None, lambda text: text or "unknown", False),
+        (CARD, lambda text: "****" + text[-4:], True),
+        ("?!", lambda text: "***", True),
+    ],
+)
+def test_a_fixed_hook_fixes_its_dead_letters_unless_it_hides_a_value(text, tidy, hides, changes_model):
+    def make_job(is_fixed):
+        builder = StreamBuilder("baskets")
+        spout = IterableSpout([{"text": text, "prices": "3,4"}], of=basket_model(is_fixed and changes_model))
+        builder.source(spout, name="baskets").map(add_up, name="add", max_retries=0).key_by(bool).count(name="count")
+        return builder.create_topology()
+
+    FLAGS.update(tidy=tidy, separator=";")
+    with LocalCluster(virtual_clock=True) as cluster:
+        cluster.submit(make_job(is_fixed=False))
+        cluster.advance(3)
+        FLAGS["separator"] = ","
+        running = cluster.submit(make_job(is_fixed=True), replace=True)
+        running.replay_dead_letters(force=True)
+        cluster.advance(3)
+        notices = [record.error for record in running.errors() if "Basket" in record.error]
+    assert SEEN["totals"] == ([] if hides else [7])
+    assert ["'parts'" in notice for notice in notices] == ([True] if hides else [])
+
+
 @dataclass
 class Doubled:
     count: int
