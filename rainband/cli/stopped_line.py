@@ -10,7 +10,7 @@ from math import inf
 from typing import TYPE_CHECKING
 
 from rainband.durations import in_seconds
-from rainband.error_kinds import BUG, FAILING_EVERY_ROW, SERVICE
+from rainband.error_kinds import BUG, FAILED_TUPLES, FAILING_EVERY_ROW, SERVICE
 
 if TYPE_CHECKING:
     from rainband import Topology
@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from rainband.records.statistics import ComponentStatistics, Statistics
 
 STILL_S = 5.0  # five retries with the default delays fit into it
+FAILED_TUPLES_S = 60.0  # for the retries of both sides of a join to meet
 SLOW_CALL_S = 1.0
 RETRIES_MAX = 10_000
 
@@ -44,7 +45,8 @@ class StoppedLine:
         seen = statistics.emitted - statistics.replayed, statistics.acked, successes_of(component)
         if seen != self._seen:
             self._seen, self._since = seen, now
-        self.due_at = self._since + STILL_S + self.retry_times_s.get(component.component, 0.0)
+        still_s = FAILED_TUPLES_S if component.outage_kind == FAILED_TUPLES else STILL_S
+        self.due_at = self._since + still_s + self.retry_times_s.get(component.component, 0.0)
         self.reason = reason if now >= self.due_at else ""
 
 
@@ -60,12 +62,22 @@ def broken_code(statistics: Statistics, errors: Sequence[ErrorRecord]) -> Iterat
         if component.outage:
             if component.outage_kind == BUG:
                 yield component, f"'{name}': {component.outage}"
+            elif component.outage_kind == FAILED_TUPLES and has_input_ended(statistics):
+                yield component, f"'{name}': the input has ended, but it still calls fail() for all remaining tuples"
         elif has_never_worked and code == BUG and statistics.retrying > 1 and not component.refused:
             # A short input never makes an outage, but would still use up its retries, row after row.
             yield component, f"'{name}': every call fails: {newest[name].error}"
         elif name in notices and code != SERVICE and statistics.retrying:
             # Without state, only the spouts know of it, and say so once.
             yield component, notices[name].error.removesuffix(f". {OUTAGE_ADVICE}")
+
+
+def has_input_ended(statistics: Statistics) -> bool:
+    """Whether no further tuple can reach the bolts that fail theirs."""
+    others = [component for component in statistics.components.values() if component.outage_kind != FAILED_TUPLES]
+    if any(component.queued or component.held or component.call_age_s for component in others):
+        return False
+    return all(worker.exhausted for worker in statistics.workers)
 
 
 def successes_of(component: ComponentStatistics) -> int:

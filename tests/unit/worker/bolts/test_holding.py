@@ -9,14 +9,17 @@ from rainband import (
     Sink,
     StatefulBolt,
     TopologyBuilder,
+    Tuple,
     Tumbling,
     WindowedBolt,
     drive_topology,
 )
 from rainband.cli.monitor_text import components
+from rainband.cli.stopped_line import FAILED_TUPLES_S, StoppedLine
 from rainband.errors import InvalidTopology, NotReached
 from rainband.sinks import SqlSink
 from rainband.sources import IterableSpout
+from rainband.worker.bolts.held_tuples import HeldTuple, HeldTuples
 
 pytestmark = pytest.mark.slow
 
@@ -233,6 +236,174 @@ def test_held_tuples_keep_bounded_input_from_draining_and_are_shown(cluster):
     assert [place.why for place in oldest.waits_for] == [
         "held by the bolt, which has neither acked nor failed it, nor 9 more"
     ]
+
+
+class Partners(Numbers):
+    """The late side of a join. Its rows have 1 MB, so that 32 of them fill a retry buffer."""
+
+    outputs = ("n", "text")
+
+    def __init__(self, end, is_late):
+        super().__init__(end)
+        self.is_late = is_late
+
+    def next_tuple(self):
+        if self.is_late and Outside.is_down:
+            return
+        if self.n == self.end:
+            self.finish()
+        else:
+            self.emit([self.n, "x" * 2**20], message_id=self.n)
+            self.n += 1
+
+
+class Join(ManualBolt):
+    """Fails what it holds at every third tick."""
+
+    outputs = ("n",)
+
+    def prepare(self, context):
+        self.waiting = {}
+        self.ticks = 0
+
+    def execute(self, tup):
+        partner = self.waiting.pop(tup["n"], None)
+        if partner is None:
+            self.waiting[tup["n"]] = tup
+            return
+        self.emit([tup["n"]], anchors=[tup, partner])
+        self.ack(tup)
+        self.ack(partner)
+
+    def tick(self):
+        self.ticks += 1
+        while self.waiting and self.ticks % 3 == 0:
+            self.fail(self.waiting.popitem()[1])
+
+
+def joined(**spouts):
+    builder = TopologyBuilder("numbers", {"topology.checkpoint.interval.secs": 10})
+    join = builder.set_bolt("join", Join(), config=TICKS)
+    for name, spout in spouts.items():
+        builder.set_spout(name, spout)
+        join.global_grouping(name)
+    builder.set_bolt("keep", Keep()).global_grouping("join")
+    return builder.create_topology()
+
+
+def watch_like_a_local_run(cluster, running, seconds):
+    """Return why `rainband local` would have ended in that time, or ""."""
+    stopped = StoppedLine()
+    for _ in range(int(seconds)):
+        cluster.advance(1)
+        stopped.update(running.statistics(), running.errors(), cluster.now)
+        if stopped.reason:
+            break
+    return stopped.reason
+
+
+def test_a_join_reads_its_late_side_however_many_tuples_it_has_failed(cluster):
+    Outside.is_down = True
+    running = cluster.submit(joined(early=Partners(40, is_late=False), late=Partners(40, is_late=True)))
+    assert watch_like_a_local_run(cluster, running, 20) == ""
+    assert running.statistics().components["join"].outage_kind == "failed_tuples"
+    Outside.is_down = False
+    running.wait_drained(60)
+    assert (written(), letters_of(running)) == (list(range(40)), [])
+
+
+def test_a_bolt_with_one_input_is_held_back_by_its_failed_tuples_and_gets_a_notice(cluster):
+    running = cluster.submit(joined(early=Partners(40, is_late=False)))
+    cluster.advance(10)
+    assert "subscribe to each side separately" in reports_of(running)
+
+
+def test_a_local_run_ends_for_a_join_only_when_no_partner_can_come(cluster):
+    Outside.limit = 20
+    running = cluster.submit(joined(early=Numbers(20), late=Numbers(0)))
+    assert watch_like_a_local_run(cluster, running, FAILED_TUPLES_S - 1) == ""
+    assert "the input has ended" in watch_like_a_local_run(cluster, running, FAILED_TUPLES_S + 2)
+
+
+class Calls(Ticking):
+    max_retries = 1
+
+    def __init__(self, error):
+        super().__init__()
+        self.error = error
+
+    def settle(self, tup):
+        if Outside.is_down:
+            raise self.error("refused")
+        super().settle(tup)
+
+
+def test_tuples_that_time_out_in_an_outage_wait_for_its_end(cluster):
+    Outside.limit = 30
+    Outside.is_down = True
+    running = cluster.submit(chain(Calls(ConnectionError), end=30, timeout_s=8))
+    assert watch_like_a_local_run(cluster, running, 40) == ""
+    Outside.is_down = False
+    running.wait_drained(60)
+    assert (written(), letters_of(running)) == (list(range(30)), [])
+
+
+class GivesUp(Calls):
+    gives_up_on = (ConnectionError,)
+
+
+class ForgetsAndRaisesOnce(Forgets, Batcher):
+    def tick(self):
+        self.raise_once()
+
+
+@pytest.mark.parametrize("bolt", [Calls(ValueError), GivesUp(ConnectionError), ForgetsAndRaisesOnce()], ids=type)
+def test_timeouts_still_count_without_an_outage(cluster, bolt):
+    Outside.limit = 30
+    Outside.is_down = True
+    running = cluster.submit(chain(bolt, end=30))
+    running.wait_drained(6 * TIMEOUT_S)
+    assert letters_of(running) == list(range(30))
+
+
+class Waits(Patient):
+    def tick(self):
+        if Outside.is_down:
+            super().tick()
+        else:
+            self.flush()
+
+
+def test_a_task_takes_no_input_while_its_unacked_tuples_fill_the_limit(cluster):
+    Outside.limit = 200
+    Outside.is_down = True
+    config = {"topology.executor.held.bytes": 5120, "topology.executor.receive.buffer.size": 4}
+    running = cluster.submit(chain(Waits(), end=200), config=config)
+    cluster.advance(5)
+    assert 20 <= running.statistics().components["b0"].held <= 24
+    assert "topology.executor.held.bytes" in reports_of(running)
+    Outside.is_down = False
+    running.wait_drained(60)
+    assert (written(), letters_of(running)) == (list(range(200)), [])
+
+
+@pytest.mark.parametrize(
+    ("make_value", "size"),
+    [
+        (lambda n: "x" * 100_000 if n == 7 else None, 100_000),
+        (lambda n: b"x" * 1000, 100_000),
+        (lambda n: {"lines": ["x" * 1000] * 5}, 500_000),
+    ],
+    ids=["a rare text", "bytes", "nested"],
+)
+def test_the_size_of_held_tuples_is_estimated_and_given_back(make_value, size):
+    tuples = HeldTuples(TIMEOUT_S, TIMEOUT_S, bytes_max=size, now=0.0)
+    for n in range(100):
+        tuples.add(HeldTuple(Tuple.of([n, make_value(n)], ["n", "value"])), 0.0)
+    assert size < tuples.bytes < 1.3 * size
+    for held in list(tuples.unfinished):
+        tuples.finish(held)
+    assert tuples.bytes == 0
 
 
 class RaisesAfterItsAcks(Ticking):
