@@ -205,6 +205,7 @@ class StatefulLoad(Load):
                 declarer.shuffle_grouping(before)
             else:
                 declarer.fields_grouping(before, ["key"])
+            self.add_inputs(builder, name, declarer)
             self.made[name] = bolt
             self.inputs[name] = []  # what the laws of delivery would ask for
             before = name
@@ -220,6 +221,9 @@ class StatefulLoad(Load):
 
     def sink(self) -> Store:
         return Store()
+
+    def add_inputs(self, builder: TopologyBuilder, name: str, declarer: Any) -> None:
+        """A subclass may subscribe a bolt to further spouts."""
 
     def add_more(self, builder: TopologyBuilder) -> None:
         """A subclass may add bolts that no row has to pass."""

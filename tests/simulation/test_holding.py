@@ -3,10 +3,14 @@
 import os
 from functools import partial
 from multiprocessing import Pool
+from unittest.mock import patch
+
+import pytest
 
 from kit.placed import LONG
 from simulation.dense import run_dense
 from simulation.faults import draw_faults
+from simulation.holding import BAD_DAYS
 from simulation.options import Options, draw
 from simulation.reports import report
 from simulation.world import run
@@ -27,6 +31,18 @@ def run_with_daemons(seed):
         faults=("kill_worker", "replace_topology", "rescale"),
     )
     return run(options, draw_faults(options))
+
+
+def run_bad_day(name, seed):
+    with patch("simulation.dense.HoldingLoad", BAD_DAYS[name]):
+        return run_dense(seed, holds=True)
+
+
+@pytest.mark.parametrize("name", BAD_DAYS)
+def test_every_row_counts_once_after_a_long_time_in_which_the_bolt_could_finish_none(name):
+    with Pool(os.cpu_count()) as pool:
+        outcomes = pool.map(partial(run_bad_day, name), SEEDS, 1)
+    assert [outcome for outcome in outcomes if outcome.violation] == []
 
 
 def test_checkpoints_with_held_tuples_are_consistent():
