@@ -9,8 +9,8 @@ from rainband import (
     Sink,
     StatefulBolt,
     TopologyBuilder,
-    Tuple,
     Tumbling,
+    Tuple,
     WindowedBolt,
     drive_topology,
 )
