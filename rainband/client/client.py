@@ -80,6 +80,7 @@ class Client:
         30 s longer than `wait_s`. If any state has no matching component, the submit is rejected.
 
         - `wait_s`: How long the old spouts pause at most, until nothing is pending (default: the message timeout).
+          By default, `drop_state` waits while rows from a queue, committed offsets or a replication slot move.
         - `start_from`: A savepoint to resume from. Its state is matched in the same way.
         - `drop_state`: The state to discard, as component names or "COMPONENT.NAME". A spout whose state is dropped
           reads from its start. "*" drops everything, as for a new topology.
