@@ -1,6 +1,6 @@
 """Each way in which a job can end, with each kind of source. Every source has a backlog behind slow work.
 
-An ending finishes the rows that their source has forgotten, or else states how many it has dropped. Without
+An ending finishes the rows that it has read, or else states how many of them their source has forgotten. Without
 RAINBAND_LONG, each ending and each job runs only once or twice.
 """
 
@@ -51,8 +51,9 @@ class Own(Idle):
     next = 0
 
     def next_tuple(self):
-        self.emit([self.next], message_id=self.next)
-        self.next += 1
+        if self.next < 3000:
+            self.emit([self.next], message_id=self.next)
+            self.next += 1
 
     def ack(self, message_id):
         note("own.acked", [message_id])
@@ -120,8 +121,10 @@ class Job:
         self.project = folder / "project"
         self.project.mkdir()
         self.file = f"{self.name}.py"
-        # A sink that is down makes each ending last for the message timeout.
-        self.settings = {TIMEOUT: 5} if is_down else {}
+        # Short queues keep the backlog at a few seconds. With a sink that is down, an ending lasts for the timeout.
+        self.settings = {"topology.executor.receive.buffer.size": 64}
+        if is_down:
+            self.settings[TIMEOUT] = 5
         self.parts = f"FOLDER, NAME, SETTINGS, IS_DOWN = {str(folder), self.name, self.settings, is_down}\n{PARTS}"
 
     def write(self):
@@ -145,9 +148,6 @@ class Job:
     def count_lost(self):
         return {name: len(source.confirmed(self) - self.written(name)) for name, source in self.sources.items()}
 
-    def can_wait(self, source):
-        return self.sources[source].can_wait
-
     def build_backlog(self, has_ended=lambda: False):
         """Senders that cannot wait come last, or their rows would be finished before the others have started."""
         for can_wait in (True, False):
@@ -160,7 +160,7 @@ class Job:
 
 class SlowSinkJob(Job):
     step_s = 0
-    sink = "Ledger(source, 0.05)"
+    sink = "Ledger(source, 0.002)"
 
 
 class LakeJob(Job):
@@ -206,9 +206,6 @@ class SqlJob(Job):
     def count_lost(self):
         return {"rabbit": len(self.sources["rabbit"].confirmed(self, PUSHED) - self.written("rabbit"))}
 
-    def can_wait(self, source):
-        return False
-
 
 # Endings. Each runs the job, and returns the exit code and the output of what has ended it.
 
@@ -252,7 +249,7 @@ def by_signal(number, *options):
 def by_two_interrupts(job, cluster):
     def interrupt_twice(process, log):
         process.send_signal(signal.SIGINT)
-        wait_for(lambda: "Ctrl-C drops" in log.read_text() or process.poll() is not None, "progress")
+        wait_for(lambda: "; Ctrl-C " in log.read_text() or process.poll() is not None, "progress")
         process.send_signal(signal.SIGINT)
 
     return run_here(job, [*RAINBAND, "local", job.file], interrupt_twice)
@@ -320,8 +317,9 @@ def by_deploy(*options):
 
 
 ALL = "every confirmed row is written"
-QUEUES = "so is every row of a spout that reads only a little ahead"
-COUNT = "rows may be dropped"
+LOCAL = "rows may be dropped, but not those of RabbitMQ, Kafka or PostgreSQL"
+COUNT = "rows may be dropped, but not those of Kafka or PostgreSQL"
+SPARED = {ALL: set(SOURCES), LOCAL: {"rabbit", "kafka", "postgres"}, COUNT: {"kafka", "postgres"}}
 
 
 class Ending(NamedTuple):
@@ -336,16 +334,16 @@ ENDINGS = {
     "sigterm": Ending(by_signal(signal.SIGTERM), ALL, 130),
     "ctrl_c_with_processes": Ending(by_signal(signal.SIGINT, "--processes"), ALL, 130),
     "for": Ending(by_time_limit, ALL, 0),
-    "leave": Ending(by_leaving, COUNT, 0),  # a busy machine may need more than its 3 s
-    "kill": Ending(by_kill(), QUEUES, 0),
-    "kill_in_python": Ending(by_python, QUEUES, 0),
-    "kill_by_rest": Ending(by_rest, QUEUES, 0),
-    "drop_state": Ending(by_deploy(), QUEUES, 0),
-    "ctrl_c_twice": Ending(by_two_interrupts, COUNT, 130),
+    "leave": Ending(by_leaving, LOCAL, 0),
+    "kill": Ending(by_kill(), ALL, 0),
+    "kill_in_python": Ending(by_python, ALL, 0),
+    "kill_by_rest": Ending(by_rest, ALL, 0),
+    "drop_state": Ending(by_deploy(), ALL, 0),
+    "ctrl_c_twice": Ending(by_two_interrupts, LOCAL, 130),
     "kill_at_once": Ending(by_kill("--wait", "0"), COUNT, 0),
     "drop_state_at_once": Ending(by_deploy("--wait", "0"), COUNT, 0),
     "drop_local_state": Ending(by_dropping_local_state, COUNT, 0),
-    "ctrl_c_with_sink_down": Ending(by_signal(signal.SIGINT), COUNT, 130, is_down=True),
+    "ctrl_c_with_sink_down": Ending(by_signal(signal.SIGINT), LOCAL, 130, is_down=True),
     "kill_with_sink_down": Ending(by_kill(), COUNT, 0, is_down=True),
 }
 COVERING = [
@@ -354,13 +352,13 @@ COVERING = [
     ("sigterm", SqlJob, "rabbit"),
     ("ctrl_c_with_processes", Job, "own"),
     ("for", Job, "own"),
-    ("leave", Job, "own webhook"),
+    ("leave", Job, "own webhook rabbit"),
     ("kill", Job, "rabbit kafka postgres nats"),
     ("kill_in_python", SlowSinkJob, "rabbit"),
     ("kill_by_rest", LakeJob, "own"),
     ("drop_state", Job, "own postgres"),
-    ("ctrl_c_twice", Job, "webhook"),
-    ("kill_at_once", Job, "webhook"),
+    ("ctrl_c_twice", Job, "webhook kafka"),
+    ("kill_at_once", Job, "webhook postgres"),
     ("drop_state_at_once", Job, "webhook"),
     ("drop_local_state", Job, "webhook"),
     ("ctrl_c_with_sink_down", Job, "webhook"),
@@ -371,7 +369,7 @@ WHOLE_TABLE = [
     (name, kind, sources)
     for name, ending in ENDINGS.items()
     for kind, sources in JOBS
-    if kind is Job or not (ending.is_down or (kind is LakeJob and ending.rule == COUNT))
+    if kind is Job or not (ending.is_down or (kind is LakeJob and ending.rule != ALL))
 ]
 
 
@@ -447,7 +445,7 @@ def test_an_ending_finishes_confirmed_rows_or_states_their_number(
     lost = job.count_lost()
 
     assert code == ending.code
-    spared = [source for source in lost if ending.rule == ALL or (ending.rule == QUEUES and job.can_wait(source))]
+    spared = [source for source in lost if source in SPARED[ending.rule]]
     assert {source: lost[source] for source in spared} == dict.fromkeys(spared, 0)
     counts = re.findall(r"up to (\d[\d,]*) confirmed rows? (?:was|were) dropped", output)
     stated = int(counts[-1].replace(",", "")) if counts else 0

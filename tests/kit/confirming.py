@@ -39,7 +39,7 @@ def message(n):
 class OwnSpout:
     """A user's spout whose `ack` notes the row."""
 
-    can_wait = True  # its senders can, so its spout reads only a little ahead
+    can_wait = True  # its senders can, so it gets its backlog before the others
 
     def start(self, stack, folder):
         pass

@@ -18,7 +18,7 @@ from kit.chaos import Arena, wait
 from kit.connectors import check_failing, check_query, one_more, piped, read_bounded, reading, serving, survive, until
 from kit.notes import Note, notes
 from kit.sinks import writing
-from rainband import LocalCluster, TopologyBuilder, UsageError
+from rainband import LocalCluster, Sink, TopologyBuilder, UsageError
 from rainband.cli.main import run
 from rainband.sinks import MqttSink, SqlSink
 from rainband.sources import FileSpout, PostgresChanges, SqlSpout
@@ -379,6 +379,32 @@ def test_a_slot_that_has_lost_its_log_is_replaced_only_to_start_over(db):
         pass
     with reading(spout) as second:
         assert second.take(1) == [(1, "a", "snapshot")]
+
+
+class Gated(Sink):
+    is_down = True
+
+    def write(self, tups, batch):
+        if Gated.is_down:
+            raise ConnectionError("the ledger is restarting")
+
+
+def test_the_slot_waits_for_a_sink_that_is_down_and_health_says_so(db, monkeypatch):
+    def holds_log():
+        return any(finding.kind == "held_log" for finding in running.statistics().health.findings)
+
+    builder = TopologyBuilder("mirror")
+    builder.set_spout("notes", PostgresChanges("notes", url=db.url, snapshot=False))
+    builder.set_bolt("ledger", Gated()).shuffle_grouping("notes")
+    with LocalCluster() as cluster:
+        running = cluster.submit(builder.create_topology())
+        until(lambda: "slot_bytes" in running.statistics().components["notes"].gauges)
+        db.add([(1, "a")])
+        ((end,),) = db.run("SELECT pg_current_wal_flush_lsn() - '0/0'")
+        until(holds_log)
+        assert db.slot() < end
+        monkeypatch.setattr(Gated, "is_down", False)
+        until(lambda: db.slot() >= end and not holds_log())
 
 
 def test_the_slot_follows_commits_only_and_an_older_position_is_refused(db):
