@@ -42,6 +42,21 @@ class TopicReader(Reader):
         WORLD.committed = position
 
 
+class Range(Topic):
+    """The same with an `end`."""
+
+    ends = True
+
+    def open(self, partition, position):
+        return RangeReader(position or 0)
+
+
+class RangeReader(TopicReader):
+    @property
+    def ended(self):
+        return self.position == WORLD.rows
+
+
 class Queue(Spout):
     outputs = ("n",)
 
@@ -137,6 +152,21 @@ def test_a_commit_waits_for_the_sink(cluster, workers):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("has_finished", [True, False])
+def test_a_spout_that_reads_no_more_after_a_crash_still_commits_its_restored_rows(cluster, has_finished):
+    WORLD.down_from = 0
+    cluster.submit(build(SourceSpout(Range() if has_finished else Topic(), outputs=["n"])))
+    cluster.advance(3)
+    if not has_finished:
+        cluster.call(Kill("shop"))
+    cluster.kill_worker()
+    cluster.advance(5)
+    assert WORLD.committed == 0
+    WORLD.down_from = 10**9
+    cluster.advance(30)
+    assert (WORLD.committed, WORLD.written) == (40, list(range(40)))
+
+
 def test_batches_that_are_merged_for_one_try_stay_unfinished(cluster):
     """A sink that refuses every row gets its batches together, and then one by one again."""
     WORLD.refuses = True
