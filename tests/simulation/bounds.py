@@ -58,7 +58,9 @@ class Bounds:
                     world.wrong("D7", f"{line.sender} sent task {line.task} {line.delivered} of {line.granted} allowed")
 
     def _look_at_books(self, worker: Worker) -> None:
-        """D7: rows that wait for a replay are pending, too."""
+        """D7: rows that wait for a replay are pending, too. With state, the limit counts batches instead."""
+        if self.world.options.stateful:
+            return
         most = self.world.options.pending_max
         for made in worker.wiring.local_spouts.values():
             if made.reliable is None or not made.reliable.unfinished.retries:

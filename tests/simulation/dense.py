@@ -24,6 +24,7 @@ from rainband.clock import VirtualClock
 from rainband.host.messages import CheckpointDone
 from rainband.messaging.memory_network import MemoryHub
 from rainband.nimbus.checkpointing.checkpoints import TopologyCheckpoints
+from rainband.records.checkpoints import Checkpoint
 from rainband.records.heartbeats import WorkerState
 from rainband.records.placement import Assignment, Placement, Slot, TopologyStatus
 from rainband.worker.checkpointing import disk_chain, disk_tables
@@ -31,6 +32,7 @@ from rainband.worker.surroundings import Surroundings
 from rainband.worker.tasks.local_task import LocalTask
 from rainband.worker.worker import Worker
 from simulation.at_least_once import EarlyLoad, EarlyOracle
+from simulation.forgetting import ForgettingLoad, ForgettingOracle
 from simulation.holding import HoldingLoad
 from simulation.long_lists import ListLoad, ListOracle
 from simulation.options import Options
@@ -64,11 +66,13 @@ class DenseCluster:
     are granted the fastest pace whatever they offer, and now and then none. With `early`, the sink delivers at
     least once. With `lists`, the topology is that of long_lists.py. With `awaits`, the bolt with state is async.
     With `acks_processed`, the topology is that of processed_acks.py. With `holds`, it is that of holding.py.
+    With `forgets`, it is that of forgetting.py.
     """
 
     def __init__(
         self, seed: int, directory: Path | None = None, waits: bool = False, paced: bool = False, early: bool = False,
         lists: bool = False, awaits: bool = False, acks_processed: bool = False, holds: bool = False,
+        forgets: str = "",
     ) -> None:  # fmt: skip
         self.directory = directory
         self.paced = paced
@@ -77,7 +81,7 @@ class DenseCluster:
         options = Options(
             seed, roots=ROWS, rate=rng.choice((0.7, 2.0, 7.0)), workers=len(self.slots), stateful=True,
             credit=rng.choice((1, 2, 8, 4096)), pending=rng.choice((1, 4, 1000)), wait_ms=5.0, paced=paced,
-            awaits=awaits, acks_processed=acks_processed,
+            awaits=awaits, acks_processed=acks_processed, forgets=forgets,
         )  # fmt: skip
         self.rough = seed % 2 == 0
         self.kills = rng.choice((0.0, 0.002, 0.01))
@@ -89,12 +93,16 @@ class DenseCluster:
         load = WaitingLoad if waits else EarlyLoad if early else ListLoad if lists else StatefulLoad
         if holds:
             load = HoldingLoad
+        if forgets:
+            load = ForgettingLoad
         self.load = (ProcessedLoad if acks_processed else load)("t0", options, 0)
         config = {"topology.fail.on.dead.letter": waits, "topology.state.memory.mb": 1 if directory else None}
         self.plan = self.load.topology.with_config({name: value for name, value in config.items() if value}).plan
         oracle = WaitingOracle if waits else EarlyOracle if early else ListOracle if lists else StateOracle
         if acks_processed:
             oracle = ProcessedOracle
+        if forgets:
+            oracle = ForgettingOracle
         self.oracle = oracle(self.load, options, lambda text: None, self.violations, self.clock.now)
         self.known = TopologyCheckpoints()
         self.assignment = Assignment("t0-1", 1, TopologyStatus.ACTIVE, self.place(1), {"h": "10.0.0.1"})
@@ -184,11 +192,12 @@ class DenseCluster:
         if assignment.on(slot):
             self.start(slot, survivors)
 
-    def confirm(self, worker: Worker, number: int) -> None:
+    def confirm(self, worker: Worker, checkpoint: Checkpoint) -> None:
         """Tell a worker that a checkpoint is complete, if it still runs."""
         if self.workers.get(worker.slot) is worker:
             pace_s = self.random.choice((0.0, 0.1, 0.1, 0.1)) if self.paced else 0.0
-            worker.keeper.confirm(CheckpointDone(number, pace_s=pace_s), self.clock.now())
+            done = CheckpointDone(checkpoint.number, pace_s=pace_s, waiting_since=checkpoint.waiting_since)
+            worker.keeper.confirm(done, self.clock.now())
 
     def round(self) -> None:
         self.clock.advance(STEP_S)
@@ -215,7 +224,7 @@ class DenseCluster:
                     self.known.written(checkpoint)
                     self.oracle.judge(checkpoint)
                     for other in self.workers.values():
-                        self.later(rng.choice((0.0, 0.0, 0.05, 0.2)), self.confirm, other, checkpoint.number)
+                        self.later(rng.choice((0.0, 0.0, 0.05, 0.2)), self.confirm, other, checkpoint)
 
     def play(self) -> None:
         """Until everything is stored, or a law is broken."""
@@ -234,7 +243,7 @@ class DenseCluster:
         self.violations.append(f"C8: after {ROUNDS_MAX} passes, rows {self.oracle.unfinished()} are not stored")
 
 
-def run_dense(seed: int, directory: Path | None = None, waits: bool = False, **kinds: bool) -> DenseOutcome:
+def run_dense(seed: int, directory: Path | None = None, waits: bool = False, **kinds: bool | str) -> DenseOutcome:
     """One whole run. `kinds` are the other options of `DenseCluster`."""
     cluster = DenseCluster(seed, directory, waits, **kinds)
     cluster.play()

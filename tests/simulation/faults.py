@@ -343,6 +343,11 @@ class Faults(ControlFaults):
         name = self._name(fault)
         self.world.client.want(name, Kill(name, fault.size * 3.0), self.world.submission(name))
 
+    def _finish_topology(self, fault: Fault) -> None:
+        """The same without a wait, so the kill waits while confirmed rows move."""
+        name = self._name(fault)
+        self.world.client.want(name, Kill(name), self.world.submission(name))
+
     def _replace_topology(self, fault: Fault) -> None:
         name = self._name(fault)
         if not self.world.loads[name].plan.has_state:

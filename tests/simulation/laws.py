@@ -8,6 +8,7 @@ from rainband.nimbus.deploys.lifecycle import Phase
 from rainband.nimbus.entries import TopologyEntry, read_entries
 from rainband.nimbus.placement.drains import read_drained
 from rainband.records.placement import Slot, TopologyStatus
+from rainband.records.requests import Kill
 from simulation.control import DAMAGED, POOR
 from simulation.ensemble import SLOW_TICKS
 from simulation.stateful import StateOracle, checkpoints_written
@@ -226,6 +227,10 @@ class Laws:
         if old.row.status is not TopologyStatus.KILLED and not is_rescaled:
             self.wrong("A7", f"{topology_id} is removed although it is {old.row.status}")
         self._in_time(old, "is removed")
+        asked = [operation.request for operation in self.world.client.history.get(old.name, ())]
+        has_wait = any(isinstance(request, Kill) and request.wait_s is not None for request in asked)
+        if self.world.options.forgets and not has_wait and topology_id not in self.followed.values():
+            self.world.submitted_topologies[topology_id].oracle.check_kill()
 
     def _in_time(self, old: TopologyEntry, what: str) -> None:
         topology_id = old.topology_id

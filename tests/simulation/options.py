@@ -42,6 +42,7 @@ class Options:
     `acks_processed`: their spouts get `ack` only after processing.
     `broadcasts`: their rows also go into the shared state of a bolt.
     `holds`: their steps are ManualBolts that hold tuples.
+    `forgets`: how their source forgets the rows that they confirm, see forgetting.py.
     """
 
     seed: int
@@ -83,6 +84,7 @@ class Options:
     acks_processed: bool = False
     broadcasts: bool = False
     holds: bool = False
+    forgets: str = ""
     sleeps: bool = False
     spares: bool = False
     times: int = 1

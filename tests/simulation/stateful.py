@@ -164,7 +164,7 @@ class StatefulLoad(Load):
     source_class = Source
     more_config: dict[str, object] = {}
 
-    def _build(self, number: int) -> Topology:
+    def draw_config(self) -> dict[str, object]:
         options, rng = self.options, self.rng
         config: dict[str, object] = {
             "topology.workers": options.workers,
@@ -189,7 +189,11 @@ class StatefulLoad(Load):
         if options.on_disk:
             # Keys hold all their rows. Once each is larger than the budget, every few calls wait for a checkpoint.
             config["topology.state.memory.mb"] = options.times
-        builder = TopologyBuilder(self.name, config | self.more_config)
+        return config | self.more_config
+
+    def _build(self, number: int) -> Topology:
+        options, rng = self.options, self.rng
+        builder = TopologyBuilder(self.name, self.draw_config())
         total = max(1, options.roots // options.topologies)
         first = number * 10 * SPOUT_ROWS
         self.made["source"] = source = self.source_class(first, total, 1.0 / options.rate)

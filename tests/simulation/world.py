@@ -37,6 +37,7 @@ from simulation.dense import little_memory
 from simulation.disks import Disk, SimBlobs
 from simulation.ensemble import Ensemble
 from simulation.faults import Fault, Faults
+from simulation.forgetting import ForgettingLoad, ForgettingOracle, TopicSpout
 from simulation.history import linearizable, tell
 from simulation.holding import HoldingLoad
 from simulation.hosts import Host, Supervisor
@@ -302,7 +303,7 @@ class World:
                 continue  # whether it may be is for the oracle to say
             if any(f"the state file {name} is damaged or missing" in error.error for _, name in self.damaged_files):
                 continue
-            if self.options.holds and error.error.startswith("FailTuple: "):
+            if (self.options.holds or self.options.forgets) and error.error.startswith("FailTuple: "):
                 continue  # its bolts fail tuples, and let them time out
             if "Trouble" not in error.error and "declared this one dead" not in error.error:
                 self.wrong("X1", f"{error.component} task {error.task}: {error.error}\n{error.traceback}")
@@ -400,7 +401,8 @@ class World:
     def _drained(self) -> bool:
         """No task has anything left to do, every tree has finished, and the watermarks have caught up."""
         workers = [process.worker for process in self.processes() if process.worker is not None]
-        if not all(made.drained for worker in workers for made in worker.wiring.tasks.values()):
+        tasks = [made for worker in workers for made in worker.wiring.tasks.values()]
+        if not all(made.drained or isinstance(made.instance, TopicSpout) for made in tasks):  # which may never finish
             return False
         by_topology: dict[str, list[Worker]] = {}
         for worker in workers:
@@ -477,6 +479,8 @@ class World:
 def kind_of_load(options: Options) -> type[Load]:
     if not options.stateful:
         return Load
+    if options.forgets:
+        return ForgettingLoad
     if options.broadcasts:
         return BroadcastLoad
     if options.holds:
@@ -507,6 +511,8 @@ class SubmittedTopologies(dict[str, SubmittedTopology]):
         world = self.world
         if isinstance(load, BroadcastLoad):
             return BroadcastOracle(load, world.options, world.note, world.violations, world.now)
+        if isinstance(load, ForgettingLoad):
+            return ForgettingOracle(load, world.options, world.note, world.violations, world.now)
         if isinstance(load, ProcessedLoad):
             return ProcessedOracle(load, world.options, world.note, world.violations, world.now)
         if isinstance(load, StatefulLoad):
