@@ -8,6 +8,7 @@ from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from math import inf, nan
 from pathlib import Path
+from time import sleep
 from types import SimpleNamespace
 from uuid import UUID, uuid4
 
@@ -18,6 +19,7 @@ from hypothesis import HealthCheck, given, settings
 from msgspec import UNSET
 from servers.mariadb import MariaDb
 
+from kit.connectors import until
 from kit.needs import started
 from kit.sinks import BATCHES, FAULTS_S, Colour, prepared, reads_back, tuples, write_values, writing
 from rainband import Batch, FailTuple, Tuple, UsageError
@@ -487,3 +489,165 @@ def test_owned_tables_of_a_transaction_are_emptied_children_first(db):
     sink.prepare(SimpleNamespace(is_first_start=True, task_index=0, tasks=lambda: [1], fields=lambda name: ["id"]))
     sink.cleanup()
     assert db.run("SELECT id FROM {t}c UNION ALL SELECT id FROM {t}o") == []
+
+
+def notices_of(sink, fields, rows, batch):
+    notices = []
+    sink.prepare(SimpleNamespace(task_index=0, tasks=lambda: [2], report_notice=notices.append))
+    try:
+        sink.write(tuples(fields, rows), batch)
+    finally:
+        sink.cleanup()
+    return notices
+
+
+@pytest.mark.parametrize(
+    ("db", "statements", "collation"),
+    [
+        ("sqlite", ["CREATE TABLE {t} (city TEXT COLLATE NOCASE)"], "NOCASE"),
+        ("sqlite", ["CREATE TABLE {t} (city TEXT, UNIQUE (city COLLATE rtrim))"], "RTRIM"),
+        ("sqlite", ["CREATE TABLE {t} (city TEXT PRIMARY KEY, other TEXT COLLATE NOCASE)"], None),
+        ("postgres", ["CREATE EXTENSION IF NOT EXISTS citext", "CREATE TABLE {t} (city citext UNIQUE)"], "citext"),
+        (
+            "postgres",
+            [
+                "CREATE COLLATION {t}_c (provider = icu, locale = 'und-u-ks-level1', deterministic = false)",
+                "CREATE TABLE {t} (city text)",
+                "CREATE UNIQUE INDEX ON {t} (city COLLATE {t}_c)",
+            ],
+            "_c,",
+        ),
+        ("postgres", ['CREATE TABLE {t} (city text COLLATE "C" PRIMARY KEY)'], None),
+        ("mariadb", ["CREATE TABLE {t} (city VARCHAR(9) COLLATE utf8mb4_general_ci UNIQUE)"], "utf8mb4_general_ci"),
+        ("mariadb", ["CREATE TABLE {t} (city VARCHAR(9) COLLATE utf8mb4_bin UNIQUE)"], "in trailing spaces"),
+        ("mariadb", ["CREATE TABLE {t} (city ENUM('Oslo') UNIQUE, other TEXT)"], None),
+        ("mariadb", [], None),
+    ],
+    indirect=["db"],
+)
+def test_a_key_whose_collation_merges_texts_is_named(db, statements, collation):
+    for statement in statements:
+        db.run(statement)
+    notices = notices_of(db.sink(key=["city"]), "city", [["Oslo"]], f"{db.table}-2-1")
+    assert [collation in notice and "'city'" in notice for notice in notices] == ([True] if collation else [])
+    assert db.run("SELECT city FROM {t}") == [("Oslo",)]
+
+
+@on("postgres", "mariadb")
+def test_no_twin_of_a_table_is_created(db):
+    db.run("CREATE TABLE {t} (id int)")
+    twin = db.table.upper()
+    with writing(SqlSink(twin, url=db.url)) as write:
+        with pytest.raises(UsageError, match=f"there is '{db.table}', which differs only in case"):
+            write("id", [[1]])
+        db.run(f"CREATE TABLE {db.engine.dialect.identifier_preparer.quote(twin)} (id int)")
+        write("id", [[2]])
+    assert db.rows() == []
+
+
+@on("postgres", "mariadb")
+def test_a_name_that_is_too_long_is_refused_with_the_limit(db):
+    for _ in "a new table", "an existing table":
+        with pytest.raises(UsageError, match=r"too long .* 6[34] "):
+            db.write(f"id {'ü' * 65}", [[1, 2]])
+        db.write("id", [[1]])
+
+
+@on("mariadb")
+def test_an_engine_without_transactions_is_refused_unless_the_sink_has_written_before(db):
+    db.run("CREATE TABLE {t} (id int) ENGINE = MyISAM")
+    with pytest.raises(UsageError, match=r"MyISAM.*ENGINE = InnoDB"):
+        notices_of(db.sink(), "id", [[1]], f"{db.table}-2-1")
+    db.run("INSERT INTO rainband_batches VALUES ('{t}-3', 1)")  # another task, before an upgrade
+    (notice,) = notices_of(db.sink(), "id", [[2]], f"{db.table}-2-1")
+    assert "MyISAM" in notice
+    assert db.rows() == [(2,)]
+
+
+@on("mariadb")
+def test_a_new_table_has_transactions_whatever_the_default_is(db):
+    url = f"{db.url}{'&' if '?' in db.url else '?'}init_command=SET default_storage_engine%3DMyISAM"
+    assert notices_of(SqlSink(db.table, url=url), "id", [[1]], f"{db.table}-2-1") == []
+    assert "InnoDB" in db.run("SHOW CREATE TABLE {t}")[0][1]
+
+
+def create_with_serial_id(db, key="item varchar(9)", unique="item"):
+    serial = "serial" if db.engine.name == "postgresql" else "int AUTO_INCREMENT"
+    db.run(f"CREATE TABLE {{t}} (id {serial} PRIMARY KEY, {key}, cents int, UNIQUE ({unique}))")
+
+
+@on("postgres", "mariadb")
+@pytest.mark.parametrize("day", ["date", "timestamp"])
+def test_updates_use_up_no_serial_ids(db, day):
+    create_with_serial_id(db, f"item varchar(9), day {day}", "item, day")
+    with writing(db.sink(key=["item", "day"])) as write:
+        for size in 600, 600, 601, 602:
+            assert write("item day cents", [[str(number), NOON.date(), size] for number in range(size)]) == {}
+    assert db.run("SELECT count(*), max(id), min(cents) FROM {t}") == [(602, 602, 602)]
+
+
+@on("postgres", "mariadb")
+def test_an_upsert_with_a_serial_id_wins_over_a_writer_that_it_waits_for(db):
+    create_with_serial_id(db)
+    waiting = "pg_locks WHERE NOT granted" if db.engine.name == "postgresql" else "information_schema.innodb_lock_waits"
+    with writing(db.sink(key=["item"])) as write, ThreadPoolExecutor() as pool:
+        write("item cents", [["tea", 1], ["salt", 1]])
+        with db.engine.begin() as other:
+            other.exec_driver_sql(f"UPDATE {db.table} SET cents = 2 WHERE item = 'tea'")
+            other.exec_driver_sql(f"UPDATE {db.table} SET item = 'pepper' WHERE item = 'salt'")
+            other.exec_driver_sql(f"INSERT INTO {db.table} (item, cents) VALUES ('rice', 2)")
+            written = pool.submit(write, "item cents", [["tea", 3], ["rice", 3], ["salt", 3]])
+            until(lambda: sleep(0.1) or db.run(f"SELECT 1 FROM {waiting}"))  # InnoDB refreshes it only after a pause
+        assert written.result() == {}
+    assert dict(db.run("SELECT item, cents FROM {t}")) == {"tea": 3, "rice": 3, "salt": 3, "pepper": 1}
+
+
+@on("postgres", "mariadb")
+def test_tasks_that_share_a_table_with_a_serial_id_do_not_deadlock(db):
+    create_with_serial_id(db, "item int")
+    db.write("item cents", [[0, 0]], key=["item"])
+
+    def run_task(task):
+        with writing(db.sink(key=["item"])) as write:
+            for size in range(1, 21):
+                write("item cents", [[3 * number + task, size] for number in range(size)])
+
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(run_task, range(3)))
+    assert db.run("SELECT count(*), min(cents) FROM {t}") == [(60, 20)]
+
+
+@on("postgres", "mariadb")
+def test_the_rights_that_the_manual_lists_are_enough(db):
+    create_with_serial_id(db)
+    db.write("item cents", [["tea", 1], ["salt", 1]], key=["item"])
+    user = db.table if db.engine.name == "postgresql" else f"{db.table}@localhost"
+    db.run(f"CREATE USER {user}", f"GRANT SELECT, INSERT, UPDATE ON rainband_batches TO {user}")
+    db.run(f"GRANT INSERT, SELECT, UPDATE, DELETE ON {{t}} TO {user}")
+    if db.engine.name == "postgresql":
+        db.run("GRANT USAGE ON SEQUENCE {t}_id_seq TO {t}")
+    url = db.engine.url.set(username=db.table).render_as_string()
+    with writing(SqlSink(db.table, url=url, key=["item"], delete_if={"op": "delete"})) as write:
+        write("item cents op", [["tea", 2, ""], ["rice", 2, ""], ["salt", 2, "delete"]])
+    assert dict(db.run("SELECT item, cents FROM {t}")) == {"tea": 2, "rice": 2}
+
+
+@on("postgres")
+def test_the_last_of_two_spellings_of_a_key_wins_beside_a_serial_id(db):
+    create_with_serial_id(db, "item int")
+    for cents in 1, 3:
+        assert db.write("item cents", [[7, cents], ["7", cents + 1]], key=["item"]) == {}
+        assert db.run("SELECT item, cents FROM {t}") == [(7, cents + 1)]
+
+
+@on("postgres")
+def test_a_trigger_before_inserts_still_sees_updates(db):
+    create_with_serial_id(db)
+    db.run(
+        "CREATE FUNCTION {t}() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.cents = -NEW.cents; RETURN NEW; END'",
+        "CREATE TRIGGER negate BEFORE INSERT ON {t} FOR EACH ROW EXECUTE FUNCTION {t}()",
+        "INSERT INTO {t} (item) VALUES ('tea')",
+    )
+    (notice,) = notices_of(db.sink(key=["item"]), "item cents", [["tea", 3]], f"{db.table}-2-1")
+    assert "uses up a value of the sequence" in notice
+    assert db.rows() == [(1, "tea", -3)]

@@ -68,6 +68,9 @@ class Table:
         made = next(self.COLUMNS[base] for base in type(sql_type).__mro__ if base in self.COLUMNS)
         return made(name, sql_type, name in self.key)
 
+    def check_name(self, name: str) -> None:
+        """Raise UsageError if the database would shorten or refuse this name of a column."""
+
     def definition(self, types: Mapping[str, Any]) -> sql.Table:
         columns = [sql.Column(name, types[name], primary_key=name in self.key, autoincrement=False) for name in types]
         return sql.Table(self.name, sql.MetaData(), *columns, schema=self.schema, comment=OWN)
@@ -139,11 +142,17 @@ class Table:
             self.insert(connection, columns)
         # An upsert checks NOT NULL before it looks for the old row, and never finds a key that is NULL.
         elif self.can_upsert(columns) and self.required <= columns.keys() and not self.has_null_key(columns):
-            self.insert(connection, columns, self.on_conflict(self.updated(columns)))
+            self.upsert(connection, columns)
         else:
-            for row in rows_of(columns):
-                if not self.update(connection, row):
-                    self.insert(connection, {name: [value] for name, value in row.items()})
+            self.store_one_by_one(connection, columns)
+
+    def upsert(self, connection: Connection, columns: Columns) -> None:
+        self.insert(connection, columns, self.on_conflict(self.updated(columns)))
+
+    def store_one_by_one(self, connection: Connection, columns: Columns) -> None:
+        for row in rows_of(columns):
+            if not self.update(connection, row):
+                self.insert(connection, {name: [value] for name, value in row.items()})
 
     def can_upsert(self, names: Collection[str]) -> bool:
         return set(self.key) in self.unique

@@ -6,19 +6,25 @@ import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import timedelta
+from itertools import chain, islice
 from typing import Any, ClassVar
 
 import sqlalchemy as sql
 from sqlalchemy import Connection, Engine
 from sqlalchemy.dialects import mysql
 
+from rainband import UsageError
 from rainband.formats import text_of
 from rainband.formats.plain import EPOCH, Columns
 from rainband.sinks.sql import columns as kinds
+from rainband.sinks.sql.collations import exact_collation
 from rainband.sinks.sql.columns import Column, Kind
 from rainband.sinks.sql.database import OWN, Table
 
 KEY_BYTES_MAX = 3072
+NAME_LENGTH_MAX = 64
+KEYS_AT_ONCE = 500
+ACCESS_DENIED = {1142, 1143}  # to a table, and to a column
 # In ANSI mode, SHOW CREATE TABLE leaves the comment out.
 COMMENT = sql.text("""SELECT table_comment FROM information_schema.tables
     WHERE table_schema = coalesce(:schema, database()) AND table_name = :name""")
@@ -33,9 +39,12 @@ DEFAULTS_IN_UTC = (
     "In '{table}', the default of {columns} is the time in UTC, not in the server's zone {zone}, because the sink "
     "needs UTC for the TIMESTAMP columns. Give each such column the type TIMESTAMP too, or emit its value"
 )
+USES_IDS = "Each update of '{table}' uses up a value of '{column}'. To avoid that, grant the sink SELECT on the table"
 # Errors about a row that drivers do not class as such: a bad time, no default, a bad geometry, no partition, SIGNAL in
 # a trigger, out of range, bad JSON, and CHECK in MySQL and in MariaDB.
 ROW_ERRORS = {1292, 1364, 1416, 1526, 1644, 1690, 3140, 3819, 4025}
+
+Key = tuple[Any, ...]
 
 
 class MariaFloat(kinds.FloatColumn):
@@ -113,6 +122,10 @@ def _has_clock_default(column: Mapping[str, Any]) -> bool:
     return not isinstance(column["type"], sql.TIMESTAMP) and bool(CLOCK.search(column.get("default") or ""))
 
 
+def _rows_at(columns: Columns, indexes: Sequence[int]) -> Columns:
+    return {name: [values[at] for at in indexes] for name, values in columns.items()}
+
+
 class MariaTable(Table):
     TYPES: ClassVar = Table.TYPES | {
         Kind.DECIMAL: sql.Numeric(65, 30), Kind.BYTES: mysql.LONGBLOB(), Kind.TIMESTAMP: mysql.DATETIME(fsp=6),
@@ -122,6 +135,7 @@ class MariaTable(Table):
         mysql.SET: MariaSet, mysql.ENUM: MariaEnum, mysql.YEAR: MariaYear,
     }  # fmt: skip
     LOCKING = "FOR UPDATE"  # a lock for reading could not be raised while another task waits to alter the table
+    may_select = True
 
     def sql_type(self, name: str, kind: Kind, has_zones: bool) -> Any:
         if self.script_types.get(name) == "UBIGINT":
@@ -132,9 +146,13 @@ class MariaTable(Table):
             return self.TYPES[kind]
         if name not in self.key:
             return mysql.LONGTEXT(charset="utf8mb4")
-        # Other collations ignore case, accents or spaces at the end.
-        exact = "utf8mb4_nopad_bin" if getattr(self.dialect, "is_mariadb", False) else "utf8mb4_0900_bin"
+        exact = exact_collation(self.dialect)
         return mysql.VARCHAR(KEY_BYTES_MAX // 4 // len(self.key), charset="utf8mb4", collation=exact)
+
+    def check_name(self, name: str) -> None:
+        if len(name) > NAME_LENGTH_MAX:
+            problem = f"the field '{name}' is too long for a column, whose name may have {NAME_LENGTH_MAX} characters"
+            raise UsageError(problem, "Rename the field")
 
     def add_required_key(self, engine: Engine, definition: sql.Table) -> None:
         if not self.key:
@@ -159,6 +177,7 @@ class MariaTable(Table):
             # An index on the beginning of a column also finds other keys, so it must not equal the key.
             indexes.setdefault(part.Key_name, set()).add("" if part.Sub_part else part.Column_name)
         self.unique = list(indexes.values())
+        self.index_names = {min(columns): name for name, columns in indexes.items() if len(columns) == 1}
         found = self.reflected_columns(connection)
         self.numbered = {each["name"] for each in found if each.get("autoincrement")}
         self.not_null = {each["name"] for each in found if not each["nullable"]}
@@ -232,6 +251,54 @@ class MariaTable(Table):
             return False
         automatic = self.numbered - set(names)
         return super().can_upsert(names) and all(index >= set(self.key) or index & automatic for index in self.unique)
+
+    def upsert(self, connection: Connection, columns: Columns) -> None:
+        """An upsert takes the next AUTO_INCREMENT id even if it only updates, unless it is given the row's own."""
+        generated = next(iter(self.numbered - columns.keys()), None)
+        if generated is None or not self.may_select:
+            super().upsert(connection, columns)
+            return
+        keys = list(zip(*[columns[name] for name in self.key], strict=True))
+        ids = self._lock_ids(connection, generated, keys)
+        known = [at for at, key in enumerate(keys) if key in ids]
+        others = [at for at, key in enumerate(keys) if key not in ids]
+        if known:
+            with_ids = _rows_at(columns, known) | {generated: [ids[keys[at]] for at in known]}
+            self.insert(connection, with_ids, self.on_conflict(self.updated(columns)))
+        if others and ids.keys() <= set(keys):
+            super().upsert(connection, _rows_at(columns, others))
+        elif others:  # the server spells some keys differently, so only it can tell which of them exist
+            self.store_one_by_one(connection, _rows_at(columns, others))
+
+    def _lock_ids(self, connection: Connection, generated: str, keys: Sequence[Key]) -> dict[Key, int]:
+        """Lock the rows that have these keys, and return their ids by key.
+
+        They are locked by id, because a lock on a missing key covers a gap, in which two tasks would deadlock.
+        """
+        try:
+            ids = [row[:1] for row in self._select_by(connection, generated, self.key, keys)]
+        except sql.exc.DBAPIError as error:
+            if not (error.orig and ACCESS_DENIED.intersection(error.orig.args[:1])):
+                raise
+            self.may_select = False
+            self.notify(USES_IDS.format(table=self.name, column=generated))
+            return {}
+        return {row[1:]: row[0] for row in self._select_by(connection, generated, [generated], ids, locks=True)}
+
+    def _select_by(
+        self, connection: Connection, generated: str, names: Sequence[str], values: Sequence[Key], locks: bool = False
+    ) -> Iterator[Key]:
+        """Yield the id and the key of each row whose columns `names` have one of these `values`."""
+        source = self.quoted
+        if locks and generated in self.index_names:  # or a small table would be scanned, which locks all of it
+            source += f" FORCE INDEX ({self.quote(self.index_names[generated])})"
+        start = f"SELECT {self.listed([generated, *self.key])} FROM {source} WHERE ({self.listed(names)}) IN"
+        locking = self.LOCKING if locks else ""
+        marks = f"({', '.join(islice(self.marks(), len(names)))})"
+        for first in range(0, len(values), KEYS_AT_ONCE):
+            part = values[first : first + KEYS_AT_ONCE]
+            statement = f"{start} ({', '.join([marks] * len(part))}) {locking}"
+            yield from map(tuple, connection.exec_driver_sql(statement, tuple(chain.from_iterable(part))).all())
 
     def on_conflict(self, names: Sequence[str]) -> str:
         return "ON DUPLICATE KEY UPDATE " + ", ".join([f"{name} = VALUES({name})" for name in map(self.quote, names)])

@@ -8,16 +8,21 @@ from typing import Any
 import sqlalchemy as sql
 from sqlalchemy import Connection, Engine
 
+from rainband import UsageError
 from rainband.formats.plain import plain_type
 from rainband.sinks.sql.changes import Change
 from rainband.sinks.sql.columns import Column, Kind
 from rainband.sinks.sql.database import Table
+from rainband.sinks.sql.engines import choose_engine
 from rainband.sinks.sql.guesses import Guess, kind_of
 
 
 def create_missing(engine: Engine, table: sql.Table) -> None:
+    if sql.inspect(engine).has_table(table.name, table.schema):
+        return
+    choose_engine(engine, table)
     try:
-        table.create(engine, checkfirst=True)
+        table.create(engine)
     except sql.exc.DBAPIError:  # another task may have created it since we looked
         table.create(engine, checkfirst=True)
 
@@ -36,11 +41,23 @@ class TableShaper:
         if self.table.vectors:
             with engine.begin() as connection:
                 connection.exec_driver_sql("CREATE EXTENSION IF NOT EXISTS vector")
+        if sql.inspect(engine).has_table(self.table.name, self.table.schema):
+            return
+        self._refuse_twin(engine)
         guesses = self._guesses(changes, self.annotated)
         types = {name: self._new_column(name, guess).sql_type for name, guess in guesses.items()}
         definition = self.table.definition(types)
         self.table.add_required_key(engine, definition)
         create_missing(engine, definition)
+
+    def _refuse_twin(self, engine: Engine) -> None:
+        """A table whose name differs only in case is probably meant: PostgreSQL folds names that have no quotes."""
+        name, schema = self.table.name, self.table.schema
+        inspector = sql.inspect(engine)
+        for other in [*inspector.get_table_names(schema), *inspector.get_view_names(schema)]:
+            if other != name and other.casefold() == name.casefold():
+                problem = f"there is no table '{name}', but there is '{other}', which differs only in case"
+                raise UsageError(problem, f"Give the sink the name '{other}', or create the other table yourself")
 
     def alterations(self, connection: Connection, changes: Sequence[Change]) -> list[Column]:
         """The columns to add or to widen."""
@@ -76,6 +93,7 @@ class TableShaper:
         return self.table.column(name, self.table.sql_type(name, kind, guess.has_zones))
 
     def _new_column(self, name: str, guess: Guess) -> Column:
+        self.table.check_name(name)
         if name in self.table.vectors:
             return self.table.vector_column(name)
         if name in self.stated:

@@ -136,9 +136,11 @@ class TransactionWriter:
 
     def _write(self, published: Rows | None, staged: Rows, batch: Batch, *, by_halves: bool, defers: bool) -> None:
         with self.engine.connect() as connection:
-            for table in [target.writer.table for target in self.targets]:
+            for writer in [target.writer for target in self.targets]:
+                table = writer.table
                 if table.columns or sql.inspect(connection).has_table(table.name, table.schema):
                     table.read(connection)
+                    writer.check_definition(connection, batch, STAGED)
             if not self.first.is_new(connection, batch):
                 return
             self.first.table.begin(connection, by_halves=by_halves)
