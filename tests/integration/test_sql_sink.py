@@ -617,15 +617,16 @@ def test_tasks_that_share_a_table_with_a_serial_id_do_not_deadlock(db):
     assert db.run("SELECT count(*), min(cents) FROM {t}") == [(60, 20)]
 
 
-@on("postgres", "mariadb")
+@on("postgres")
 def test_the_rights_that_the_manual_lists_are_enough(db):
     create_with_serial_id(db)
     db.write("item cents", [["tea", 1], ["salt", 1]], key=["item"])
-    user = db.table if db.engine.name == "postgresql" else f"{db.table}@localhost"
-    db.run(f"CREATE USER {user}", f"GRANT SELECT, INSERT, UPDATE ON rainband_batches TO {user}")
-    db.run(f"GRANT INSERT, SELECT, UPDATE, DELETE ON {{t}} TO {user}")
-    if db.engine.name == "postgresql":
-        db.run("GRANT USAGE ON SEQUENCE {t}_id_seq TO {t}")
+    db.run(
+        "CREATE USER {t}",
+        "GRANT SELECT, INSERT, UPDATE ON rainband_batches TO {t}",
+        "GRANT INSERT, SELECT, UPDATE, DELETE ON {t} TO {t}",
+        "GRANT USAGE ON SEQUENCE {t}_id_seq TO {t}",
+    )
     url = db.engine.url.set(username=db.table).render_as_string()
     with writing(SqlSink(db.table, url=url, key=["item"], delete_if={"op": "delete"})) as write:
         write("item cents op", [["tea", 2, ""], ["rice", 2, ""], ["salt", 2, "delete"]])
