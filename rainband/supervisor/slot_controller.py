@@ -160,6 +160,7 @@ class SlotController:
         self.errors: list[ErrorRecord] = []
         self.errors_sent: list[ErrorRecord] = []  # in the last report, until Nimbus has received it
         self.unexplained: dict[int, tuple[float, ErrorRecord]] = {}  # ends by pid, which the worker may explain yet
+        self.errors_run = ""  # the topology id to which those three belong
         self.liveness: WorkerLiveness | None = None
         self.oom_kills: OomKills | None = None
         self.memory_limit: MemoryLimit | None = None
@@ -182,6 +183,7 @@ class SlotController:
         if isinstance(event, slot.LocalizeFailed) and event.topology == self.slot.wanted:
             self._record_fetch_failure(event.reason)
         self.slot, actions = slot.step(self.slot, event, now, self.supervisor.limits)
+        self._follow_run()
         for action in actions:
             self._perform(action, now)
         if self.slot.state is not before:
@@ -190,6 +192,17 @@ class SlotController:
         # Reserve the port at once, before another process gets it by chance.
         if self.slot.state is SlotPhase.EMPTY and self.held is None:
             self.hold_port(now)
+
+    def _follow_run(self) -> None:
+        """Drop the errors of a run that has left this slot, because Nimbus would charge them to the next one."""
+        run = self.slot.topology or self.slot.wanted
+        if not run or run == self.errors_run:
+            return
+        if self.errors_run:
+            self.errors = []
+            self.errors_sent = []
+            self.unexplained.clear()
+        self.errors_run = run
 
     def _record_fetch_failure(self, reason: str) -> None:
         """No worker can report this. Otherwise only the log of the supervisor would say why none starts."""
@@ -346,6 +359,7 @@ class SlotController:
         logger.warning("slot %d: %s", self.port, text, extra={"origin": Origin(topology_in(record.topology))})
         where = SYSTEM, 0, self.supervisor.host, self.port
         self.errors.append(ErrorRecord(*where, self.supervisor.wall(), text, is_fatal=True))
+        self.errors_run = record.topology
 
     def _remember(self, record: WorkerRecord | None) -> None:
         if record is None:
@@ -541,7 +555,8 @@ class SlotController:
             self.supervisor.send(self.port, Assign(assignment))
 
     def _take_beat(self, beat: WorkerHeartbeat, now: float) -> None:
-        self.errors = thinned([*self.errors, *beat.errors], ERRORS_KEPT_MAX - len(self.errors_sent))
+        if beat.topology_id == (self.slot.topology or self.slot.wanted):  # its last one may come after its exit
+            self.errors = thinned([*self.errors, *beat.errors], ERRORS_KEPT_MAX - len(self.errors_sent))
         if beat.state is WorkerState.CRASHED:
             self.unexplained.pop(beat.pid, None)
         # Of a worker that has ended, only the report of its crash is still of interest.

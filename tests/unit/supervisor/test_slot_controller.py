@@ -143,3 +143,23 @@ def test_a_pause_hears_at_once_of_a_worker_that_settles(controller, status, befo
     controller.changed = False
     hear(controller, msgspec.structs.replace(BEAT, **after))
     assert controller.changed == (is_progress and "ACTIVE" not in status)
+
+
+@pytest.mark.parametrize("is_heard_after_exit", [False, True])
+def test_the_last_errors_of_a_run_are_not_charged_to_the_next(controller, is_heard_after_exit):
+    supervisor = controller.supervisor
+    supervisor.host = "a"
+    supervisor.assignment = supervisor.localize = supervisor.send = lambda *arguments: None
+    controller.held = object()  # so that it binds no port
+    old_error = ErrorRecord("a", 1, "h", 6700, 0.0, "KeyError: 'CHF'")
+    last_beat = HeartbeatMessage(msgspec.structs.replace(BEAT, state=WorkerState.DRAINING, errors=(old_error,)))
+    controller.feed(slot.TopologyWanted("t-2"), 1.0)
+    if not is_heard_after_exit:
+        controller.receive(last_beat, 1.0)
+        assert controller.report() is None
+    controller.feed(slot.WorkerExited(7, "exit code 0"), 2.0)
+    if is_heard_after_exit:
+        controller.receive(last_beat, 2.0)
+    new_error = ErrorRecord("a", 1, "h", 6700, 3.0, "TypeError")
+    controller.receive(HeartbeatMessage(msgspec.structs.replace(BEAT, topology_id="t-2", errors=(new_error,))), 3.0)
+    assert controller.report().errors == (new_error,)
