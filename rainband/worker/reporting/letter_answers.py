@@ -6,11 +6,13 @@ from bisect import bisect_left, bisect_right
 from collections import Counter, deque
 from collections.abc import Callable, Collection, Generator, Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 import msgspec
 
 from rainband.errors import describe_error
+from rainband.metrics.causes import EXCEPTION
 from rainband.records.letters import GROUPS_MAX, AskLetters, LetterGroup, LettersFound, StoredLetter
 from rainband.topology.plan import Plan
 from rainband.topology.streams import DEAD_LETTERS, LATE
@@ -70,7 +72,8 @@ class LetterAnswers:
         stores = {task: local.letters.kept[kind] for task, local in self.tasks.items() if local.letters.kept[kind]}
         counts: Counter[str] = Counter()
         of_others = 0
-        groups = LetterGroups() if question.by_error else None
+        mask = Mask(masked, plan)
+        groups = LetterGroups(partial(mask_reason, plan=plan, mask=mask)) if question.by_error else None
         listing = self.listings.get((kind, question.component))
         if listing is None or not question.after or listing.tasks != self.tasks.keys():
             ids, counts, of_others = yield from sorted_ids(stores.values(), question.component, plan, groups)
@@ -87,7 +90,7 @@ class LetterAnswers:
                 owner = next((task for task, store in stores.items() if letter_id in store), None)
                 if owner is None:  # it was replayed or evicted during the count
                     continue
-                examples.append(shown(decode_letter(stores[owner][letter_id]), owner, plan, masked))
+                examples.append(shown(decode_letter(stores[owner][letter_id]), owner, plan, mask))
                 room -= len(msgspec.msgpack.encode(examples[-1]))
             largest.append(msgspec.structs.replace(group, examples=tuple(examples)))
         has_more = False
@@ -98,7 +101,7 @@ class LetterAnswers:
             has_more = (room < 0 and bool(letters)) or len(letters) >= question.count
             if has_more:
                 break
-            letters.append(shown(decode_letter(stores[task][letter_id]), task, plan, masked))
+            letters.append(shown(decode_letter(stores[task][letter_id]), task, plan, mask))
             room -= len(msgspec.msgpack.encode(letters[-1]))
         kept = {} if question.after else dict(counts)
         yield LettersFound(
@@ -151,24 +154,41 @@ def ids_after(ids: list[str], last: str, newest_first: bool) -> Iterator[str]:
     return map(ids.__getitem__, positions)
 
 
-def shown(kept: KeptLetter, task: int, plan: Plan, masked: Collection[str]) -> StoredLetter:
-    """The letter as clients get it: values by field name, without those that are `masked`."""
-    masked = plan.fields_to_mask(masked)
+def mask_reason(kept: KeptLetter, plan: Plan, mask: Mask) -> str:
+    """Return the reason of a letter, masked like an error."""
+    if not mask.names:
+        return kept.reason
+    try:
+        letter = kept.opened(plan)
+    except Exception:  # users' classes may raise anything. Without its values, hide whatever it quotes
+        return mask.text(kept.reason)
+    if letter.timer is not None:
+        key_fields = plan.components[kept.component].key_fields if kept.component in plan.components else ()
+        key = dict(zip(key_fields, letter.values, strict=False))
+        return mask.text(kept.reason, is_own=False, state=[key, letter.state])
+    # A source, a query or a spout that gives up a bolt's row may quote values that are not among those of the letter.
+    is_raised = bool(EXCEPTION.match(kept.reason)) and not kept.origin and kept.is_whole
+    is_own = kept.late_by_s is None and not is_raised
+    place = f"{kept.origin}: " if kept.reason.startswith(f"{kept.origin}: ") else ""
+    return place + mask.text(kept.reason.removeprefix(place), letter.as_tuple(0), is_own)
+
+
+def shown(kept: KeptLetter, task: int, plan: Plan, mask: Mask) -> StoredLetter:
+    """The letter as clients get it: values by field name, without those that are masked."""
+    masked = mask.names
     values: dict[str, Any] = {}
-    state, error, fields = None, kept.reason, kept.fields
+    state, error, fields = None, mask_reason(kept, plan, mask), kept.fields
     try:
         letter = kept.opened(plan)
     except Exception as failure:  # users' classes may raise anything
         error += f" (this code cannot load its values: {describe_error(failure)})"
     else:
-        if letter.remainder is not None:
-            error = Mask(masked).text(error, letter.as_tuple(task), is_own=False)
         if letter.timer is not None:
             fields = plan.components[kept.component].key_fields if kept.component in plan.components else ()
             state = by_name((letter.state or {}).items(), masked)
         names = [*fields, *map(str, range(len(fields), len(letter.values)))]
         given = map(as_text, letter.values) if kept.origin and names == ["raw"] else letter.values
-        values = by_name(Mask(masked).by_field(names, list(given)), masked)
+        values = by_name(mask.by_field(names, list(given)), masked)
     origin = kept.origin or (f"{kept.source}/{kept.stream}" if kept.stream else f"a window or timer of {kept.source}")
     needed_s = None if kept.late_by_s is None else kept.lateness_s + kept.late_by_s
     return StoredLetter(

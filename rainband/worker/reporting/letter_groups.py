@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import heapq
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from rainband.metrics.causes import pattern_of
 from rainband.records.letters import EXAMPLES_MAX, GROUPS_MAX, LetterGroup
@@ -15,17 +15,18 @@ ZEROS = bytes.maketrans(b"123456789", b"0" * 9)
 
 
 class LetterGroups:
-    """Collects the letters of one worker, for one answer."""
+    """Collects the letters of one worker, for one answer. `mask_reason` returns a reason without masked values."""
 
-    def __init__(self) -> None:
+    def __init__(self, mask_reason: Callable[[KeptLetter], str]) -> None:
+        self._mask_reason = mask_reason
         self._ids: defaultdict[tuple[str, str], list[str]] = defaultdict(list)
         self._patterns: dict[bytes, str] = {}  # most letters repeat an error, apart from its digits
 
     def add(self, letter: KeptLetter, component: str) -> None:
-        error = letter.reason.removeprefix(f"{letter.origin}: ")
-        shape = error.encode().translate(ZEROS)
+        place = f"{letter.origin}: "
+        shape = letter.reason.removeprefix(place).encode().translate(ZEROS)
         if shape not in self._patterns:
-            self._patterns[shape] = pattern_of(error)
+            self._patterns[shape] = pattern_of(self._mask_reason(letter).removeprefix(place))
         self._ids[component, self._patterns[shape]].append(letter.id)
 
     def largest(self) -> Iterator[tuple[LetterGroup, list[str]]]:
