@@ -6,11 +6,13 @@ import math
 import sys
 from collections.abc import Container, Iterator, Mapping
 from datetime import datetime
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
 
 from rainband.cli import options
+from rainband.cli.exported_letters import discard_exported
 from rainband.cli.failures import labelled
 from rainband.cli.output import one_line, print_json, print_note, print_result, print_text
 from rainband.errors import NeedsConsent, UsageError
@@ -37,6 +39,13 @@ UNGROUPED_MAX = 10  # so few can be read one by one
 @click.option("--out-of-order", is_flag=True, help="With --replay: let in_order bolts process late rows at once.")
 @click.option("--discard", is_flag=True, help="Delete the dead letters permanently.")
 @click.option("--id", "ids", metavar="ID", multiple=True, help="With --discard: only this dead letter (repeatable).")
+@click.option("--until", metavar="ID", help="With --discard: only the dead letters up to this one.")
+@click.option(
+    "--exported",
+    metavar="FILE",
+    type=click.Path(path_type=Path),
+    help="With --discard: only the dead letters in this output of --json.",
+)
 @click.option("--yes", "-y", is_flag=True, help="Do not ask before discarding, or before a risky replay.")
 @options.cluster_options
 @options.json_option
@@ -51,6 +60,8 @@ def dead_letters_command(
     out_of_order: bool,
     discard: bool,
     ids: tuple[str, ...],
+    until: str | None,
+    exported: Path | None,
     yes: bool,
     client: Client,
     as_json: bool,
@@ -62,13 +73,17 @@ def dead_letters_command(
     Deploy a fix with submit --replace, then use --replay. A row that fails again becomes a new dead letter. One that is
     late for its component stays a dead letter. The exit code is 1 if any could not be replayed.
 
-    Use --discard for those that no fix can save. To keep a copy, export them with --json first.
+    Use --discard for those that no fix can save. To keep a copy, save the output of --json to a file, and pass that
+    file to --discard --exported, which spares the dead letters that have arrived since.
     """
     if discard and (replay or late or newest or limit is not None):
         message = "--discard cannot be combined with --replay, --late, --limit or --newest"
-        raise UsageError(message, "Select the dead letters with --component or --id")
-    if ids and not discard:
-        raise UsageError("--id is only for discarding", "Add --discard")
+        raise UsageError(message, "Select the dead letters with --component, --id, --until or --exported")
+    for option, value in (("--id", ids or None), ("--until", until), ("--exported", exported)):
+        if value is not None and not discard:
+            raise UsageError(f"{option} is only for discarding", "Add --discard")
+    if exported is not None and (ids or until is not None):
+        raise UsageError("--exported cannot be combined with --id or --until", "The file names the dead letters")
     if replay and late:
         raise UsageError("late rows cannot be replayed, because their time has passed", "Export them with --json")
     if replay and (limit is not None or newest):
@@ -77,8 +92,11 @@ def dead_letters_command(
     if out_of_order and not replay:
         raise UsageError("--out-of-order is only for a replay", "Add --replay")
     running = client.topology(name)
+    if exported is not None:
+        discard_exported(running, exported, component, yes, as_json)
+        return 0
     if discard:
-        discard_letters(running, component, ids, yes, as_json)
+        discard_letters(running, component, ids, yes, as_json, until)
         return 0
     if replay:
         return replay_letters(running, component, yes, as_json, out_of_order)
@@ -160,14 +178,17 @@ def replay_letters(running: Running, component: str | None, yes: bool, as_json: 
     return 1 if done.left else 0
 
 
-def discard_letters(running: Running, component: str | None, ids: tuple[str, ...], yes: bool, as_json: bool) -> None:
+def discard_letters(
+    running: Running, component: str | None, ids: tuple[str, ...], yes: bool, as_json: bool, until: str | None = None
+) -> None:
     """Discard, and ask first in a terminal. Dead letters that arrive while it asks are kept."""
-    until = None
     if not yes and sys.stdin.isatty():
         stored = running.dead_letters(component=component, limit=1, newest=True)
-        until = stored.letters[-1].id if stored.letters else ""
         count = len(set(ids)) or stored.kept - stored.of_others
-        question = f"Permanently delete {counted(count, 'dead letter')} of {component or running.name}?"
+        selected = counted(count, "dead letter") if until is None else f"the dead letters up to {until}"
+        question = f"Permanently delete {selected} of {component or running.name}?"
+        if until is None:
+            until = stored.letters[-1].id if stored.letters else ""
         if count and not click.confirm(question, err=True):
             print_result(as_json, {"discarded": 0}, "nothing was discarded")
             return
