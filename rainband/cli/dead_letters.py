@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import sys
-from collections.abc import Container, Iterator, Mapping
+from collections.abc import Collection, Container, Iterator, Mapping
 from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -16,14 +16,16 @@ from rainband.cli.exported_letters import discard_exported
 from rainband.cli.failures import labelled
 from rainband.cli.output import one_line, print_json, print_note, print_result, print_text
 from rainband.errors import NeedsConsent, UsageError
-from rainband.metrics.health import lateness_setting
-from rainband.metrics.next_step import choose_next_step, has_few_bad_records
+from rainband.metrics.bad_rows import lateness_setting
+from rainband.metrics.next_step import choose_next_step, needs_repair
+from rainband.metrics.retry_advice import FOR_BAD_RECORDS
 from rainband.records.letters import EVICTION_ADVICE
 
 if TYPE_CHECKING:
     from rainband.client.client import Client
     from rainband.client.running import Running
     from rainband.records.letters import StoredLetters
+    from rainband.records.statistics import Statistics
 
 SHOWN = 100
 UNGROUPED_MAX = 10  # so few can be read one by one
@@ -118,13 +120,24 @@ def list_letters(
         return
     advice = advice_for_all(running, component) if late else []
     now = running.statistics()
-    if stored.kept and not late and now.window_repair is not None:
-        step = choose_next_step(now, is_replaced=True)
-        if not (step.with_state and has_few_bad_records(now, component or "")):
-            advice = [labelled(step.advice, now)]
+    if stored.kept and not late:
+        advice = advise_on_stored(now, {group.component for group in stored.groups})
     components = now.components.values()
     unadvised = [bolt.component for bolt in components if bolt.got_replays or bolt.needs_event_time]
     print_text("\n".join([*lines(stored, running.name, late, unadvised, newest, bool(advice)), *advice]))
+
+
+def advise_on_stored(now: Statistics, components: Collection[str]) -> list[str]:
+    """Return the advice on the dead letters that failed in these components, unless a replay is all they need."""
+    spouts = {name for name in components if name in now.components and now.components[name].kind == "spout"}
+    has_state = now.checkpoints is not None  # otherwise a spout also gives up the rows that time out
+    repair = now.window_repair
+    is_blamed = any(needs_repair(now, name) for name in components)
+    if has_state and spouts and len(spouts) == len(components) and not is_blamed:
+        return [FOR_BAD_RECORDS]
+    if repair is None or (repair.components and components and not is_blamed):
+        return []
+    return [labelled(choose_next_step(now, is_replaced=True).advice, now)]
 
 
 def advice_for_all(running: Running, component: str | None) -> list[str]:

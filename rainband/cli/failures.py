@@ -10,9 +10,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from rainband.cli.output import one_line
+from rainband.metrics.bad_rows import lateness_advice
 from rainband.metrics.causes import by_cause, cause_in
 from rainband.metrics.diagnosis import describe_held_rows
-from rainband.metrics.health import lateness_advice, rows
+from rainband.metrics.health import rows
 from rainband.metrics.retry_advice import after_error, choose_check, for_dead_letters
 from rainband.metrics.row_safety import describe_waiting
 from rainband.records.heartbeats import CLEANUP_CUT_OFF
@@ -132,7 +133,7 @@ class FirstErrors:
             for_waiting = component.advice if component.held_up else ""  # ordinary retries end by themselves
             if component.outage and (component.advice or component.retry_error):
                 check = choose_check(component.outage_kind)
-                waiting = describe_waiting(component, statistics, self.risks.get(name, ""))
+                waiting = describe_waiting(component, self.risks.get(name, ""))
                 for_waiting = f"{waiting} {check} {component.advice}".strip()
             elif for_waiting and component.retry_error and name in self.by_component:
                 for_waiting = f"{choose_check(self.by_component[name].code)} {for_waiting}"

@@ -32,7 +32,7 @@ from rainband.client.review import REQUIREMENTS_FIX, Review, map_state
 from rainband.client.running import Running, crash_loop, positioned
 from rainband.client.savepoints import Adjustments, read_savepoint, spouts_of
 from rainband.client.submission import dry_run
-from rainband.client.verification import watch
+from rainband.client.verification import collect_shares, watch
 from rainband.clock import SystemClock
 from rainband.config.settings import Config
 from rainband.errors import NotReached, Refused, TopologyNotFound, UsageError
@@ -308,7 +308,7 @@ class Deploy:
                 point_to_rollback(running, self.output.warn)
             return 0
         if not failure:
-            failure, blamed = watch(running, options.verify_s)
+            failure, blamed = watch(running, options.verify_s, before and collect_shares(before, renamed))
         if failure:
             has_dropped = bool(self.adjustments.drop_state) or self.adjustments.skip_unloadable
             problem, fields = roll_back(running, failure, old_plan, renamed, has_dropped)

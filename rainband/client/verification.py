@@ -17,6 +17,10 @@ from rainband.topology.plan import Plan
 
 FAILING_S = 5.0  # a source may be away for a moment after a start
 GROWTH = 10  # of a component's share of dead letters, from which a deploy is not verified
+SHARE_MARGIN = 0.2  # the first seconds of a version are a small sample
+
+Shares = dict[tuple[str, bool], float]
+"""The shares of bad rows, by component and by whether they are late instead of failed."""
 
 
 class LetterGrowth(NamedTuple):
@@ -27,11 +31,30 @@ class LetterGrowth(NamedTuple):
     share_before: float
 
 
-def why_failing(now: Statistics) -> str:
+def why_failing(now: Statistics, shares_before: Shares | None = None) -> str:
     """The reason, or "". Health gives a bolt some time, but new code that has only failed so far has not passed."""
-    if now.health.verdict is Verdict.FAILING:
-        return now.health.findings[0].text
+    for finding in now.health.findings:
+        if finding.verdict is Verdict.FAILING and not was_as_bad(finding, shares_before or {}):
+            return finding.text
     return only_failures(now)
+
+
+def collect_shares(before: Statistics, renamed: Mapping[str, str]) -> Shares:
+    """Return the shares of bad rows with which a version ended, under the next version's names."""
+    shares = {}
+    for name, component in before.components.items():
+        if component.new_dead_letters:  # it may have had no rows in its last minute
+            shares[renamed.get(name, name), False] = share_of(component.new_dead_letters, component)
+    for finding in before.health.findings:
+        key = renamed.get(finding.component, finding.component), finding.kind == "late_rows"
+        shares[key] = max(shares.get(key, 0.0), finding.share)
+    return shares
+
+
+def was_as_bad(finding: Finding, shares_before: Shares) -> bool:
+    """Whether a finding is about a share of bad rows that the previous version had too. A rollback cannot cure it."""
+    share_before = shares_before.get((finding.component, finding.kind == "late_rows"), 0.0)
+    return not finding.blames_deploy and 0 < finding.share <= share_before + SHARE_MARGIN
 
 
 def only_failures(now: Statistics) -> str:
@@ -52,7 +75,7 @@ def find_unclosed_windows(now: Statistics) -> list[str]:
 
 
 def count_rows(findings: Iterable[Finding]) -> int:
-    return sum(finding.rows for finding in findings)
+    return sum(finding.blamed_rows or finding.rows for finding in findings)
 
 
 def count_blamed_rows(blamed: list[Finding], now: Statistics, errors: Sequence[ErrorRecord]) -> int:
@@ -111,7 +134,7 @@ def worst_blame(now: Statistics, earlier: list[Finding]) -> list[Finding]:
     return max(find_blamed(now), earlier, key=count_rows)
 
 
-def watch(running: Running, seconds: float) -> tuple[str, list[Finding]]:
+def watch(running: Running, seconds: float, shares_before: Shares | None = None) -> tuple[str, list[Finding]]:
     """Return why the topology has failed for FAILING_S within `seconds` or fails at their end, or "" if it has passed.
 
     Also returns the worst that health has blamed on the deploy meanwhile, because health forgets rows after a minute.
@@ -121,13 +144,13 @@ def watch(running: Running, seconds: float) -> tuple[str, list[Finding]]:
 
     def keeps_failing(now: Statistics) -> bool:
         blamed[:] = worst_blame(now, blamed)
-        since[:] = (since or [now.uptime_s]) if why_failing(now) else []
+        since[:] = (since or [now.uptime_s]) if why_failing(now, shares_before) else []
         return bool(since) and now.uptime_s >= since[0] + FAILING_S
 
     try:
-        return why_failing(running.wait_until(keeps_failing, seconds)), blamed
+        return why_failing(running.wait_until(keeps_failing, seconds), shares_before), blamed
     except NotReached:
-        return why_failing(running.statistics()), blamed
+        return why_failing(running.statistics(), shares_before), blamed
 
 
 def undo(running: Running, before: Plan, renamed: Mapping[str, str], *, has_dropped: bool) -> tuple[Version, bool]:

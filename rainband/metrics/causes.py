@@ -7,6 +7,7 @@ its count, its first time and the newest tuple. And it must not crowd out the er
 from __future__ import annotations
 
 import re
+import zlib
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from functools import lru_cache
@@ -20,6 +21,7 @@ PACKAGE = str(PurePath(__file__).parent.parent)
 NOT_THEIRS = ("/site-packages/", "/dist-packages/", "/lib/python3", "<frozen ")
 NUMBERS = re.compile(r"\d+")
 CAUSE_CHARACTERS_MAX = 200
+UNKNOWN_CAUSE = 0  # in place of a checksum: there were too many causes, or an earlier release did not record them
 NUMBER_OR_ID = re.compile(r"\b[0-9a-f]{8}[0-9a-f-]*\b|(?:(?<!\w)-)?\d+(?:[.,:T-]\d+)*")
 QUOTED = re.compile(r"""(?<!\w)b?(?:'(?:[^'\\]|\\.)*(?:'|$)|"(?:[^"\\]|\\.)*(?:"|$))""")
 EXCEPTION = re.compile(r"\b[A-Z]\w+: ")
@@ -65,6 +67,11 @@ def pattern_of(error: str) -> str:
 
 def _hide_value(quoted: re.Match[str]) -> str:
     return quoted[0] if quoted.string.endswith("field ", 0, quoted.start()) else "'…'"
+
+
+def checksum(text: str) -> int:
+    """Return the fingerprint of a cause or a pattern. Unlike the text, it holds no users' data."""
+    return zlib.crc32(text.encode(errors="replace"))
 
 
 def joined(earlier: ErrorRecord | None, error: ErrorRecord) -> ErrorRecord:

@@ -132,6 +132,8 @@ def _with_crossing(diagnosis: Diagnosis, statistics: Statistics, terms: Terms) -
 def advise_on_backlog(statistics: Statistics, component: ComponentStatistics) -> str | Hint:
     """Return the next step for a component that is falling behind."""
     diagnosis = statistics.diagnosis
+    if statistics.status is TopologyStatus.INACTIVE:
+        return f"It is deactivated. To resume: rainband activate {statistics.name}"
     if diagnosis.cause is Cause.SLOW_SOURCE and UNBLOCK not in diagnosis.cure:
         return READ_MORE if component.kind == "spout" else "Make it faster."
     lead = "" if diagnosis.component in ("", component.component) else f"The bottleneck is `{diagnosis.component}`. "
@@ -152,6 +154,8 @@ def _not_at_work(statistics: Statistics) -> Diagnosis | None:
     if missing and statistics.status is TopologyStatus.WAITING:
         text = f"Waiting for {missing} more {'slot' if missing == 1 else 'slots'}."
         return Diagnosis(Cause.MISSING_WORKERS, text, how_to_add_slots(missing))
+    if statistics.is_copying:
+        return Diagnosis(Cause.PAUSED, "Its state is being copied for a rebalance. The spouts pause only after that.")
     if statistics.status is not TopologyStatus.ACTIVE:
         return Diagnosis(Cause.PAUSED, f"The spouts are paused: the topology is {statistics.status}.")
     running, wanted = statistics.workers_running, statistics.workers_wanted

@@ -13,7 +13,8 @@ from math import inf
 
 import msgspec
 
-from rainband.metrics import proofs, retry_advice
+from rainband.metrics import proofs
+from rainband.metrics.bad_rows import are_tolerated_retries, find_bad_rows, find_letters_before
 from rainband.metrics.crashes import find_crashing_worker
 from rainband.metrics.diagnosis import (
     FAILS,
@@ -69,16 +70,23 @@ def with_health(
     findings = [*of_failure(now), *proofs.of_reports(now), *of_workers(now, lately, has_state)]
     for name, component in now.components.items():
         if not now.drained and (obstacle := obstacle_of(now, component, lately.of(name), terms)) is not None:
-            findings.append(obstacle)
+            if not are_tolerated_retries(obstacle, now, lately, terms):
+                findings.append(obstacle)
         if component.held_up and not component.outage:
             text = sentence(f"`{name}` is delayed: {component.held_up}")
             findings.append(degraded("held_up", text, component.advice, name))
         if component.degraded:
             text = sentence(f"`{name}` is degraded: {component.degraded}")
             findings.append(degraded("reported", text, see("errors", now.name, name), name))
-        findings += given_up(now, component, lately.of(name))
-    if not any(found.kind == "dead_letters" for found in findings):
-        findings += given_up_before(now, lately)
+        findings += find_bad_rows(now, component, lately, terms)
+        findings += of_gaps(now, component, lately.of(name))
+    for earlier in find_letters_before(now, lately, terms):
+        alike = [found for found in findings if (found.kind, found.component) == (earlier.kind, earlier.component)]
+        if not alike or (alike[0].verdict is Verdict.HEALTHY and earlier.verdict is Verdict.DEGRADED):
+            findings = [found for found in findings if found not in alike] + [earlier]
+    # These must not take the place of a failed proof.
+    tolerated = [finding for finding in findings if finding.verdict is Verdict.HEALTHY]
+    findings = [finding for finding in findings if finding.verdict is not Verdict.HEALTHY]
     findings += of_windows(now)
     if write_error:
         text = sentence(f"Checkpoints are failing because {write_error}")
@@ -97,9 +105,11 @@ def with_health(
     findings = findings or ([] if now.drained else list(proofs.of_backlog(now, lately)))
     findings += unsaved
     notes = [*find_mixed_releases(now), *notes]
-    if not findings:
-        return msgspec.structs.replace(now, health=Health(findings=tuple(notes))) if notes else now
-    findings = list(explain_errors(sorted(findings, key=rank), now, lately, terms))
+    is_healthy = not findings
+    findings = list(explain_errors([*sorted(findings, key=rank), *sorted(tolerated, key=rank)], now, lately, terms))
+    findings.sort(key=lambda finding: finding.verdict is Verdict.HEALTHY)
+    if is_healthy:
+        return msgspec.structs.replace(now, health=Health(findings=(*findings, *notes)))
     worst, diagnosis = findings[0], now.diagnosis
     as_worst = worst.text, worst.hint or worst.cure, worst.component
     if worst.kind == "silent" and worst.verdict is Verdict.FAILING and diagnosis.cause is not Cause.MISSING_WORKERS:
@@ -245,59 +255,15 @@ def failures_of(now: Statistics, component: ComponentStatistics, trend: Trend) -
         part = failed_per_s / max(failed_per_s, rows_per_s)
         text = f"{percent(part)} of the rows in `{name}` are failing{' or timing out' if is_spout else ''}."
         verdict = Verdict.FAILING if part >= FAILS else Verdict.DEGRADED
-        return Finding.of(verdict, kind, text, cure, name, rows=trend.failed)
+        return msgspec.structs.replace(Finding.of(verdict, kind, text, cure, name, rows=trend.failed), share=part)
     if component.retrying > rows_per_s:
         found = failing if component.retrying >= MANY_ROWS else degraded
         return found(kind, f"`{name}` has {rows(component.retrying)} waiting for a retry.", cure, name)
     return None
 
 
-def given_up(now: Statistics, component: ComponentStatistics, trend: Trend) -> Iterator[Finding]:
-    """The dead letters, gaps and late rows of the last minute."""
-    topology = now.name
+def of_gaps(now: Statistics, component: ComponentStatistics, trend: Trend) -> Iterator[Finding]:
     name = component.component
-    most = max(MANY_ROWS, FAILS * (trend.emitted if component.kind == "spout" else trend.executed))
-    if trend.dead_letters:
-        text = f"`{name}` has dead-lettered {rows(trend.dead_letters)} in the last minute."
-        advice = retry_advice.for_dead_letters(component, now)
-        if component.stored_dead_letters and not component.replays_late_for:  # see `with_window_repair`
-            advice = f"Fix the cause, and then replay the dead letters. {advice}".strip()
-        cure = see("dead-letters", topology, advice=advice)
-        verdict = Verdict.FAILING if trend.dead_letters >= most else Verdict.DEGRADED
-        yield Finding.of(verdict, "dead_letters", text, cure, name, rows=trend.dead_letters)
     if trend.gaps and component.kind == "spout":
         text = f"`{name}` detected missing rows in its source in the last minute."
-        yield degraded("lost_rows", text, see("errors", topology, name), name)
-    if trend.late:
-        text = f"{rows(trend.late)} arrived too late for `{name}` in the last minute."
-        cure = see("dead-letters", topology, "--late", advice=lateness_advice(component))
-        verdict = Verdict.FAILING if trend.late >= most else Verdict.DEGRADED
-        yield Finding.of(verdict, "late_rows", text, cure, name, rows=trend.late)
-
-
-def given_up_before(now: Statistics, lately: Lately) -> Iterator[Finding]:
-    """Never failing, because the new version is not to blame. A rollback with state has taken its letters back."""
-    for name, count in lately.given_up_before.items():
-        if name in now.components and (count := min(count, now.components[name].dead_letters)):
-            text = f"`{name}` dead-lettered {rows(count)} just before the last deploy or rollback."
-            yield degraded("dead_letters", text, see("dead-letters", now.name), name)
-
-
-def lateness_advice(component: ComponentStatistics) -> str:
-    """The sentence that says how to keep a component's late rows, or ''."""
-    if component.needs_event_time:
-        fix = "Give the spout an event_time function instead. Or call hold_watermark in that bolt, or raise lateness_s."
-        return f"A time that a bolt sets cannot move the watermark. {fix}"
-    if component.lateness_needed_s is None:
-        return "A replayed row is late if its window has closed." if component.got_replays else ""
-    but = ", except replayed ones" if component.got_replays else ""
-    hold = " If a bolt gave them an earlier time, call hold_watermark there." if component.may_be_backdated else ""
-    return f"{lateness_setting(component)} would have kept them{but}.{hold}"
-
-
-def lateness_setting(component: ComponentStatistics) -> str:
-    """The lateness that a component needs, as its author would write it."""
-    if component.needs_event_time:
-        return "the time in an event_time function of the spout, not in a bolt"
-    seconds = f"{component.lateness_needed_s:.0f}"
-    return f"{seconds} s more in the INTERVAL of the WATERMARK" if component.is_sql else f"lateness_s = {seconds}"
+        yield degraded("lost_rows", text, see("errors", now.name, name), name)

@@ -40,6 +40,7 @@ class ComponentTerms:
     batch_s: float = 0.0
     shuffles_to: tuple[str, ...] = ()
     in_order: SourceTerms | None = None  # if more tasks of its own would lose the order of its rows
+    tolerance: float = 0.0  # topology.health.tolerance.percent, as a fraction
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict, deque
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from rainband.metrics.new_errors import Deploy
@@ -35,6 +35,7 @@ class Counts:
     acked: int = 0
     failed: int = 0
     timed_out: int = 0
+    replayed: int = 0
     pending: int = 0
     dead_letters: int = 0
     late: int = 0
@@ -55,6 +56,7 @@ class Trend:
     acked: int = 0
     failed: int = 0
     timed_out: int = 0
+    replayed: int = 0
     dead_letters: int = 0
     late: int = 0
     gaps: int = 0
@@ -64,6 +66,16 @@ class Trend:
     keeps_emitting: bool = False  # in both halves of the minute
     keeps_failing: bool = False  # likewise
     has_replays: bool = False
+
+    @property
+    def rows(self) -> int:
+        """The rows that it has finished in any way. Those that a stateful topology retries count once."""
+        return max(self.acked + self.failed - self.replayed, self.dead_letters + self.late)
+
+    @property
+    def rows_read(self) -> int:
+        """The rows that a spout has read, including unreadable ones, and without its retries."""
+        return max(self.emitted - self.replayed, self.acked + self.dead_letters)
 
     @property
     def only_fails(self) -> bool:
@@ -85,7 +97,7 @@ class Lately:
     deploy: Deploy | None = None
     errors: Sequence[ErrorRecord] = ()
     wall: float = 0.0
-    silent_failures: Collection[str] = ()  # components whose dead letters began with the deploy, without an error
+    rows_before: Mapping[str, int] = field(default_factory=dict)  # all rows among which those were given up
     awaits_first_run: bool = False  # see `TopologySummary`
 
     def of(self, component: str) -> Trend:
@@ -162,6 +174,7 @@ def counts_of(beat: WorkerHeartbeat) -> dict[str, Counts]:
         counts.acked += task.acked
         counts.failed += task.failed
         counts.timed_out += task.timed_out
+        counts.replayed += task.replayed
         counts.pending += task.pending
         counts.dead_letters += task.dead_letters
         counts.late += task.late
@@ -186,6 +199,7 @@ def trends_of(workers: Iterable[WorkerTrends]) -> dict[str, Trend]:
             trend.acked += max(0, now.acked - first.acked)
             trend.failed += max(0, now.failed - first.failed)
             trend.timed_out += max(0, now.timed_out - first.timed_out)
+            trend.replayed += max(0, now.replayed - first.replayed)
             trend.dead_letters += max(0, now.dead_letters - first.dead_letters)
             trend.late += max(0, now.late - first.late)
             trend.gaps += max(0, now.gaps - first.gaps)

@@ -46,7 +46,7 @@ class Finding(Record, frozen=True):
     """One reason why a topology is not healthy."""
 
     verdict: Verdict
-    """How severe it is. It is HEALTHY for "mixed_releases" and "other_libraries", which are only warnings."""
+    """How severe it is. It is HEALTHY for a mere warning, and for bad rows within the tolerance."""
     kind: str
     """The kind of problem, for programs, such as "growing_lag"."""
     text: str
@@ -65,6 +65,10 @@ class Finding(Record, frozen=True):
     """Whether that rollback must also restore the version's state."""
     blames_deploy: bool = False
     """Whether its errors began with the last deploy, even if there is no version to roll back to."""
+    share: float = 0.0
+    """The fraction of the component's rows that fail, or that were dead-lettered or late, if that is known."""
+    blamed_rows: int | None = None
+    """With `blames_deploy`, how many of the `rows` the deploy has caused, or None if that is not known."""
 
     @classmethod
     def of(
@@ -82,6 +86,8 @@ class WindowRepair(Record, frozen=True):
     """The version with whose code and state the windows can be recomputed, or 0 if there is none."""
     is_fixed: bool = False
     """With `rollback_to`, whether the running version is free of the errors that caused those dead letters."""
+    components: tuple[str, ...] = ()
+    """The components that store the dead letters of a bad deploy. It is empty if no deploy is blamed."""
 
 
 class Health(Record, frozen=True):

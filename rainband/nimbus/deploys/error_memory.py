@@ -5,16 +5,20 @@ The error log is not enough, because a standby that takes over does not have it.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Container, Iterable, Mapping
 
 from msgspec.structs import replace
 
 from rainband.host.fencing import number_run
 from rainband.metrics.new_errors import FINGERPRINTS_MAX, Deploy, FirstSeen, fingerprints_of
+from rainband.nimbus.deploys.caused_letters import list_causes
 from rainband.nimbus.entries import TopologyEntry
 from rainband.nimbus.topologies import KnownTopologies, KnownTopology
 from rainband.records.checkpoints import EVERYTHING
 from rainband.records.heartbeats import ErrorRecord
+
+UNMET_MAX = 10 * FINGERPRINTS_MAX
+ROWS_TO_CLEAR = 1000  # that a component must process without a routine error, before that error can be new again
 
 
 def store_new_causes(topologies: KnownTopologies, known: KnownTopology) -> None:
@@ -33,16 +37,21 @@ def describe_deploy(earlier: KnownTopology, new: TopologyEntry) -> Deploy:
     old = earlier.entry
     kept = old.plan.components.keys() & new.plan.components.keys()
     errors = [(name, fingerprint) for name, times in old.row.errors_first_seen.items() for fingerprint in times]
-    for error in earlier.reports.errors():
+    blamed = []
+    for error in earlier.statistics.errors(old.row):
         errors += [(error.component, fingerprint) for fingerprint in fingerprints_of(error)]
-    old_errors = {(name if name in kept else "", fingerprint) for name, fingerprint in errors}
-    before_that = set(old.row.deploy.old_errors if old.row.deploy else ())
+        if error.is_new:
+            blamed += [(error.component, fingerprint) for fingerprint in list_causes(error)]
+    errors += [(name, cause) for name, causes in earlier.statistics.letter_causes().items() for cause in causes]
+    previous = old.row.deploy or Deploy(0.0)
+    old_errors = under_new_names([*errors, *find_unmet_errors(previous, earlier.statistics.rows_processed())], kept)
+    before_that = set(previous.old_errors)
     if new.row.rollback_to:  # the errors of the version that it undoes do not become routine
         old_errors = before_that
+        blamed = list(previous.blamed_errors)
     elif old.row.rollback_to:  # the same code has run before, and may have met more errors then
         old_errors |= before_that
     start = new.row.start
-    previous = old.row.deploy or Deploy(0.0)
     rollback_to = old.row.version
     needs_old_state = start is not None and start.skips_unloadable
     crashed: tuple[int, ...] = ()
@@ -67,7 +76,21 @@ def describe_deploy(earlier: KnownTopology, new: TopologyEntry) -> Deploy:
         earlier_blame=None if starts_over or is_repaired else blame,
         crashed_versions=crashed,
         run=run,
+        blamed_errors=tuple(sorted(under_new_names(blamed, kept))),
+        has_letter_causes=True,
     )
+
+
+def under_new_names(errors: Iterable[tuple[str, int]], kept: Container[str]) -> set[tuple[str, int]]:
+    """Return the errors with "" for each component that the new version lacks: see `Deploy.kept_components`."""
+    return {(name if name in kept else "", fingerprint) for name, fingerprint in errors}
+
+
+def find_unmet_errors(deploy: Deploy, rows: Mapping[str, int]) -> list[tuple[str, int]]:
+    """Return the routine errors that a version had too few `rows` to meet, as when a bug further up held them back."""
+    routine = sorted(set(deploy.old_errors) - set(deploy.blamed_errors))
+    unmet = [(name, fingerprint) for name, fingerprint in routine if name and rows.get(name, 0) < ROWS_TO_CLEAR]
+    return unmet[:UNMET_MAX]
 
 
 def with_errors(first_seen: FirstSeen, errors: Iterable[ErrorRecord]) -> FirstSeen:

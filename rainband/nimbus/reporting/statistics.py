@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence, Set
+from collections.abc import Iterable, Mapping, Set
 from dataclasses import replace
 from math import inf
 
 import msgspec
 
-from rainband.error_kinds import SERVICE
 from rainband.metrics.crashes import CRASHES_MIN
 from rainband.metrics.diagnosis import diagnose
 from rainband.metrics.new_errors import Blame, Deploy
@@ -17,14 +16,15 @@ from rainband.metrics.standstill import standstill
 from rainband.metrics.sums import lasting, plus, without_histograms
 from rainband.metrics.terms import FindRefusal
 from rainband.metrics.trends import LATELY_S, Lately, trends_of
+from rainband.nimbus.deploys.caused_letters import CausedLetters, count_causes, find_caused_letters
+from rainband.nimbus.deploys.lifecycle import Phase
 from rainband.nimbus.deploys.rescaling import renumbered
 from rainband.nimbus.deploys.versions import with_undo
 from rainband.nimbus.deploys.window_repair import (
     advise_repair,
     find_blame,
-    find_silent_failures,
+    find_earlier_bugs,
     has_stored_rows,
-    is_earlier_blame_over,
     was_just_replayed_late,
 )
 from rainband.nimbus.entries import TopologyEntry, TopologyRow
@@ -50,6 +50,7 @@ class TopologyStatistics:
         self.scaling = ""
         self.rebalance_outcome = RebalanceOutcome.OK
         self._given_up_before: dict[str, int] = {}
+        self._rows_before: dict[str, int] = {}
         self._forget_at = -inf  # what its predecessor has given up
 
     def continue_rescaled(self, earlier: TopologyStatistics, old: Plan, new: Plan) -> None:
@@ -86,6 +87,9 @@ class TopologyStatistics:
         lately = earlier.lately(earlier.reports.heard_at)
         recent = {name: trend.dead_letters for name, trend in lately.trends.items() if trend.dead_letters}
         self._given_up_before = dict(Counter(lately.given_up_before) + Counter(recent))
+        rows = {name: lately.of(name).rows for name in recent}
+        rows_before = self._rows_before if lately.given_up_before else {}
+        self._rows_before = dict(Counter(rows_before) + Counter(rows))
         self._forget_at = earlier.reports.heard_at + LATELY_S if recent else earlier._forget_at
 
     def errors(self, row: TopologyRow, component: str | None = None) -> tuple[ErrorRecord, ...]:
@@ -118,23 +122,47 @@ class TopologyStatistics:
         is_crashing = restarts >= CRASHES_MIN and any(error.is_fatal for error in self.reports.errors())
         return is_crashing and not any(count.acked for count in tracking or tasks)
 
+    def letter_causes(self) -> dict[str, Counter[int]]:
+        """The dead letters of this version, by component and cause."""
+        return count_causes(self._totals().values())
+
+    def rows_processed(self) -> Counter[str]:
+        """How many rows each component has finished in this version."""
+        rows: Counter[str] = Counter()
+        for count in self._totals().values():
+            rows[count.component] += count.acked
+        return rows
+
     def blame(self, entry: TopologyEntry, uptime_s: float) -> Blame | None:
         """The deploy, if any, whose dead letters are missing from the windows."""
-        return self._find_blame(entry, self.errors(entry.row), {}, uptime_s)
+        caused = self._find_caused(entry, uptime_s)
+        # The next version gets the rows that are still being retried.
+        return self._find_blame(entry, {name: replace(letters, doomed=0) for name, letters in caused.items()})
 
-    def _find_blame(
-        self, entry: TopologyEntry, errors: Sequence[ErrorRecord], expected: Mapping[str, Tally], uptime_s: float
-    ) -> Blame | None:
-        """`expected` are dead letters that do not exist yet. While a worker does not run, its store may hold any."""
-        tallies = summed([self.tallies(entry), expected])
+    def _running_tasks(self, entry: TopologyEntry) -> list[TaskCount] | None:
+        """The reports of all tasks, or None while a worker does not run, whose store may hold any dead letters."""
         if not 0 < len(entry.slots) == self.reports.running(entry):
-            return find_blame(entry, errors, tallies, uptime_s)
-        workers = [self.reports.newest[slot] for slot in entry.slots]
-        tasks = [task for heard in workers for task in heard.beat.tasks]
-        latest = find_blame(entry, errors, tallies, uptime_s, is_earlier_over=is_earlier_blame_over(entry, tasks))
-        if latest is None or expected.keys() & latest.components:
+            return None
+        return [task for slot in entry.slots for task in self.reports.newest[slot].beat.tasks]
+
+    def _find_caused(self, entry: TopologyEntry, uptime_s: float) -> dict[str, CausedLetters]:
+        if entry.row.deploy is None:
+            return {}
+        return find_caused_letters(
+            entry,
+            errors=self.errors(entry.row),
+            tasks=list(self._totals().values()),
+            tallies=self.tallies(entry),
+            uptime_s=uptime_s,
+            earlier_bugs=find_earlier_bugs(entry, self._running_tasks(entry)),
+        )
+
+    def _find_blame(self, entry: TopologyEntry, caused: Mapping[str, CausedLetters]) -> Blame | None:
+        tasks = self._running_tasks(entry)
+        latest = find_blame(entry, caused, find_earlier_bugs(entry, tasks))
+        if tasks is None or latest is None or any(caused[name].doomed for name in caused.keys() & latest.components):
             return latest
-        trends = trends_of(heard.recent.trends for heard in workers)
+        trends = trends_of(self.reports.newest[slot].recent.trends for slot in entry.slots)
         for blame in (latest, entry.row.deploy and entry.row.deploy.earlier_blame):
             if blame and (has_stored_rows(blame, entry, tasks) or was_just_replayed_late(blame, entry.plan, trends)):
                 return blame
@@ -171,6 +199,7 @@ class TopologyStatistics:
             name=entry.row.name,
             topology_id=entry.topology_id,
             status=entry.shown_status,
+            is_copying=entry.phase is Phase.COPYING,
             emitted=acked + failed + pending + lost,
             acked=acked,
             acked_when=acked_when(entry.plan),
@@ -202,24 +231,23 @@ class TopologyStatistics:
         )
         report = with_tallies(report, summed([entry.row.tallies, self.tallies(entry, own)]), entry.plan)
         report = with_undo(report, entry.row)
-        report = self._with_window_repair(report, entry, uptime_s)
+        report = self._with_blame(report, entry, uptime_s)
         still = standstill(report.components) if report.status is TopologyStatus.ACTIVE and not report.drained else ""
         has_budget = entry.plan.config.get("topology.state.memory.mb") is not None
         diagnosis = diagnose(report, has_budget, terms_of(entry.plan, find_refusal))
         return msgspec.structs.replace(report, diagnosis=diagnosis, standstill=still)
 
-    def _with_window_repair(self, report: Statistics, entry: TopologyEntry, uptime_s: float) -> Statistics:
-        """Add the advice on windows. Retries after a new bug count as dead letters: they will be when the user acts."""
-        late_for = {name for component in report.components.values() for name in component.replays_late_for}
-        retrying = {name: bolt.retrying for name, bolt in report.components.items() if bolt.retrying}
-        errors = self.errors(entry.row) if late_for or retrying else ()
-        with_bugs = {error.component for error in errors if error.is_new and error.code != SERVICE}
-        expected = {name: Tally(dead_letters=retrying[name]) for name in with_bugs & retrying.keys()}
-        late_for.update(*[waiting_from(name, entry.plan) for name in expected])
-        if not late_for:
-            return report
-        blame = self._find_blame(entry, errors, expected, uptime_s)
-        return msgspec.structs.replace(report, window_repair=advise_repair(entry, blame, late_for))
+    def _with_blame(self, report: Statistics, entry: TopologyEntry, uptime_s: float) -> Statistics:
+        """Add the dead letters that the last deploy has caused, and the advice on windows."""
+        caused = self._find_caused(entry, uptime_s) if report.dead_letters or report.retrying else {}
+        components = dict(report.components)
+        for name, component in report.components.items():
+            rows = caused[name].rows if name in caused and caused[name].is_new else 0
+            components[name] = msgspec.structs.replace(component, blamed_dead_letters=rows)
+        late_for = {name for component in components.values() for name in component.replays_late_for}
+        late_for.update(*[waiting_from(name, entry.plan) for name in caused])
+        repair = advise_repair(entry, self._find_blame(entry, caused), late_for) if late_for else None
+        return msgspec.structs.replace(report, components=components, window_repair=repair)
 
     def tallies(self, entry: TopologyEntry, totals: Iterable[TaskCount] | None = None) -> dict[str, Tally]:
         """The rows that were given up, without those in the topology's row (see `tallies.py`)."""
@@ -235,13 +263,11 @@ class TopologyStatistics:
         before = self._given_up_before if now < self._forget_at else {}
         crashes = self.reports.crash_loop
         lately = Lately(trends, crashes.in_a_row(now, self.reports.newest), crashes.lost(now), before, wall=wall)
+        lately = replace(lately, rows_before=self._rows_before)
         if entry is None:
             return lately
-        lately = replace(lately, errors=self.errors(entry.row), awaits_first_run=entry.row.awaits_first_run)
-        if (deploy := entry.row.deploy) is None:
-            return lately
-        silent = find_silent_failures(entry, lately.errors, self.tallies(entry), uptime_s=wall - deploy.at)
-        return replace(lately, deploy=deploy, silent_failures=silent)
+        row = entry.row
+        return replace(lately, errors=self.errors(row), awaits_first_run=row.awaits_first_run, deploy=row.deploy)
 
     def _totals(self) -> dict[int, TaskCount]:
         totals = dict(self.reports.retired_totals.tasks)

@@ -16,7 +16,7 @@ import msgspec
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.statistics import Statistics
 from rainband.records.tallies import Tally
-from rainband.topology.plan import Plan
+from rainband.topology.plan import ComponentPlan, Plan
 
 
 def inherited(tallies: Mapping[str, Tally]) -> dict[str, Tally]:
@@ -61,7 +61,13 @@ def got_replays(name: str, tallies: Mapping[str, Tally], plan: Plan) -> bool:
 def waiting_from(name: str, plan: Plan) -> tuple[str, ...]:
     """Those of this component and all below it for which a row can arrive too late."""
     components = [plan.components[other] for other in {name, *plan.downstream(name)}]
-    return tuple(sorted(component.id for component in components if component.waits and component.may_get_late_rows))
+    return tuple(sorted(component.id for component in components if may_get_late_rows(component)))
+
+
+def may_get_late_rows(component: ComponentPlan) -> bool:
+    # The step that pre-aggregates for a window follows the watermark too, but keeps nothing and passes late rows on.
+    only_combines = component.is_step and component.has_records and not (component.states or component.layout)
+    return component.waits and component.may_get_late_rows and not only_combines
 
 
 def with_tallies(statistics: Statistics, tallies: Mapping[str, Tally], plan: Plan) -> Statistics:

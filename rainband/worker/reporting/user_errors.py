@@ -16,6 +16,7 @@ from rainband.errors import (
     describe_error,
     without_surrogates,
 )
+from rainband.metrics.causes import cause_of
 from rainband.topology import advice
 from rainband.topology.plan import Plan
 from rainband.topology.streams import DEAD_LETTERS
@@ -88,6 +89,8 @@ class UserErrors:
             self._raise(task, error, tup)
         if isinstance(error, FailTuple):
             return
+        if is_last:
+            self.tasks[task].letters.raised_cause = cause_of(error)
         component = self.plan.component_of.get(task, "")
         if is_first or not self.reports.note_retry(component, error, self.run_queue.now, self.clock.wall()):
             self._record(task, error, tup)

@@ -18,7 +18,7 @@ from rainband import (
     run_bolt,
 )
 from rainband.local import engine
-from rainband.metrics.health import lateness_advice
+from rainband.metrics.bad_rows import lateness_advice
 from rainband.nimbus.reporting.tallies import waiting_from
 from rainband.sources import IterableSpout, PushSource
 from rainband.worker.surroundings import Surroundings
