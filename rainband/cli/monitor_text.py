@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
-from rainband.cli.events import describe_event
+from rainband.cli.events import describe_event, fold_old_errors
 from rainband.cli.failures import evictions, held_rows, labelled, late_rows, slow_states
 from rainband.cli.output import format_duration, one_line
 from rainband.metrics.diagnosis import percent, sentence
@@ -127,7 +127,7 @@ def past(
         ))
     header, *point_lines = columns(names, rows, 80).split("\n")
     timed_lines = [(point.at, line) for point, line in zip(points, point_lines, strict=True)]
-    for event in events:
+    for event in fold_old_errors(events):
         timed_lines.append((event.at, f"{_day_and_time(event.at)}  * version {event.version}: {describe_event(event)}"))
     lines = [line for _, line in sorted(timed_lines, key=lambda timed: timed[0])]
     return "\n".join([header, *lines] if points else lines)

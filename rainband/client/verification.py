@@ -153,7 +153,9 @@ def watch(running: Running, seconds: float, shares_before: Shares | None = None)
         return why_failing(running.statistics(), shares_before), blamed
 
 
-def undo(running: Running, before: Plan, renamed: Mapping[str, str], *, has_dropped: bool) -> tuple[Version, bool]:
+def undo(
+    running: Running, before: Plan, renamed: Mapping[str, str], *, has_dropped: bool, reason: str = ""
+) -> tuple[Version, bool]:
     """Return to the version `before`. Returns it, and whether it has also returned to its earlier state.
 
     The current state is better, because sinks then repeat nothing. But it lacks what the deploy has dropped.
@@ -176,7 +178,7 @@ def undo(running: Running, before: Plan, renamed: Mapping[str, str], *, has_drop
     ]
     if not has_dropped:
         try:
-            return running._roll_back(adjustments=Adjustments(added, back), undoes_submit=True), False
+            return running._roll_back(adjustments=Adjustments(added, back), undoes_submit=True, reason=reason), False
         except Refused:
             pass
-    return running._roll_back(with_state=True, undoes_submit=True), True
+    return running._roll_back(with_state=True, undoes_submit=True, reason=reason), True

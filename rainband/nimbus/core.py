@@ -40,6 +40,8 @@ from rainband.nimbus.hosts.registry import SupervisorRegistry
 from rainband.nimbus.hosts.shutdowns import WorkerShutdowns
 from rainband.nimbus.placement.drains import Drains, read_drained
 from rainband.nimbus.placement.rescheduler import Rescheduler
+from rainband.nimbus.reporting.letter_orders import LetterOrders
+from rainband.nimbus.reporting.outages import follow_outages
 from rainband.nimbus.reporting.queries import Queries
 from rainband.nimbus.topologies import KnownTopologies, KnownTopology
 from rainband.nimbus.workers.log_levels import with_log_level
@@ -112,6 +114,7 @@ class NimbusCore:
         self._topologies, self._entries, self._capacity = topologies, topologies.entries, topologies.capacity
         self._savepoints, self.news, self.troubles = topologies.savepoints, topologies.news, topologies.troubles
         self.timeline = topologies.timeline
+        self._letter_orders = LetterOrders(self.timeline)
 
         launch_s = float(self.config["nimbus.task.launch.secs"])
         self._load_checks = LoadChecks(topologies.to_notify.update)
@@ -161,7 +164,14 @@ class NimbusCore:
         if isinstance(question, SetLogLevel) and not self.worker_questions.is_open(question.token):
             # Even if the store fails, the running workers still get the order.
             self._topologies.try_write(entry, with_log_level(entry, question, wall, self.epoch))
-        return Answers(self.worker_questions.ask(entry.topology_id, question, entry.supervisors, now, request.repeat))
+        answers = self.worker_questions.ask(entry.topology_id, question, entry.supervisors, now, request.repeat)
+        self._letter_orders.hear(entry, question, answers, now)
+        return Answers(answers)
+
+    def record_start(self) -> None:
+        """Note in the timeline of each stored topology that this Nimbus has begun to lead."""
+        for entry in self._entries.values():
+            self.timeline.add_nimbus_start(entry, self.address)
 
     def _nimbuses(self) -> tuple[str, ...]:
         return (self.address, *[member for member in self.members if member != self.address])
@@ -223,6 +233,7 @@ class NimbusCore:
         if now < self._watched_at + WATCH_S:
             return
         self._watched_at = now
+        self._letter_orders.expire(now)
         by_id = self._topologies.by_id
         for topology_id, known in by_id.items():
             self._topologies.attempt(topology_id, partial(self._bad_hosts.look, known, now))
@@ -297,6 +308,7 @@ class NimbusCore:
         self.dead_hosts.hear(beat, is_first, now)
         self._topologies.attempt("drain", partial(self._drains.hear, beat))
         for known in self._topologies.on(beat.supervisor):
+            follow_outages(self._topologies, known, beat.workers, wall)
             self._autoscale(known, now, wall)
         self._rescheduler.advance(now)  # so that the reply already contains the assignments for a new supervisor
         reply = self._heartbeats.reply(beat, now, self.dead_hosts.is_restarting(beat.supervisor))

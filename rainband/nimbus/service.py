@@ -310,6 +310,7 @@ class NimbusService:
             log.error("elected, but cannot lead: %s", error)
             opened.election.resign()
             return
+        self._nimbus.record_start()
         log.info("nimbus %s is the leader, epoch %d", self.address, self._nimbus.epoch)
         for key, reason in self._nimbus.damaged.items():
             log.error("the stored %s cannot be read, so it is ignored: %s", key, reason)

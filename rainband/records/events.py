@@ -24,6 +24,9 @@ class EventKind(StrEnum):
     - host_lost: a supervisor that runs some of its workers stopped reporting.
     - host_restarted: such a supervisor started again, and found its workers gone.
     - error: an error occurred for the first time in this version.
+    - outage_began, outage_ended: a component began to fail every row or to report an outage, or recovered.
+    - replayed, discarded: dead letters were replayed or discarded.
+    - nimbus_started: Nimbus restarted, or a standby took over.
     """
 
     SUBMITTED = "submitted"
@@ -39,6 +42,11 @@ class EventKind(StrEnum):
     HOST_LOST = "host_lost"
     HOST_RESTARTED = "host_restarted"
     ERROR = "error"
+    OUTAGE_BEGAN = "outage_began"
+    OUTAGE_ENDED = "outage_ended"
+    REPLAYED = "replayed"
+    DISCARDED = "discarded"
+    NIMBUS_STARTED = "nimbus_started"
 
 
 class Event(Record, frozen=True):
@@ -66,6 +74,8 @@ class Event(Record, frozen=True):
     """The workers that died, were lost or raised the error, each as "host:port"."""
     error: ErrorRecord | None = None
     """The first such error, or the cause of a death. Its own `count` is complete once the version has ended."""
+    is_old_error: bool = False
+    """Whether it is an "error" that an earlier version had too."""
 
 
 class GetEvents(Record, frozen=True, tag="get_events"):

@@ -50,6 +50,7 @@ METRICS = {
     "topology_evicted_total": ("counter", "Stored dead letters and late rows evicted to make room for newer ones"),
     "topology_health": ("gauge", "1 for the current verdict: healthy, degraded or failing"),
     "topology_finding": ("gauge", "1 for each reason why the topology is not healthy"),
+    "topology_tolerated": ("gauge", "While it has dead letters or late rows: 1 if they are within the tolerance"),
     "topology_lost_total": ("counter", "Rows lost because their spout died and cannot reread them"),
     "topology_errors_total": ("counter", "Errors in user code"),
     "topology_restarts_total": ("counter", "Worker restarts"),

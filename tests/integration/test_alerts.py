@@ -34,7 +34,13 @@ def counted(name, values, uptime="50+60x60"):
     return WELL | {f"rainband_topology_{name}_total{SHOP}": values, f"rainband_topology_uptime_seconds{SHOP}": uptime}
 
 
+def tolerated(values):
+    return {f'rainband_topology_tolerated{SHOP[:-1]},kind="dead_letters"}}': values}
+
+
 CASES = {
+    "a trickle is within the tolerance": (counted("dead_letters", "0+9x60") | tolerated("1x60"), None),
+    "it has exceeded it": (counted("dead_letters", "0+9x60") | tolerated("1x35 0 1x23"), "RainbandRowsGivenUp"),
     "rows are dead-lettered": (counted("dead_letters", "0x35 3x25"), "RainbandRowsGivenUp"),
     "dead letters before the first scrape": (
         counted("dead_letters", "_x35 9x9", "_x35 50+60x9"),

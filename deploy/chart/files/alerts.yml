@@ -39,21 +39,27 @@ groups:
           summary: "{{ $labels.topology }} has lost rows: a spout died that does not read them again"
       - alert: RainbandRowsGivenUp
         expr: >-
-          increase(rainband_topology_dead_letters_total[10m]) > 0
-          or rainband_topology_dead_letters_total > 0
-          unless on (job, namespace, topology) (
-            rainband_topology_dead_letters_total offset 10m or rainband_topology_uptime_seconds > 600
+          (
+            increase(rainband_topology_dead_letters_total[10m]) > 0
+            or rainband_topology_dead_letters_total > 0
+            unless on (job, namespace, topology) (
+              rainband_topology_dead_letters_total offset 10m or rainband_topology_uptime_seconds > 600
+            )
           )
+          unless on (job, namespace, topology) min_over_time(rainband_topology_tolerated{kind="dead_letters"}[10m]) == 1
         labels: {severity: warn}
         annotations:
           summary: "{{ $labels.topology }} gives rows up: look at its dead letters"
       - alert: RainbandLateRows
         expr: >-
-          increase(rainband_topology_late_total[10m]) > 0
-          or rainband_topology_late_total > 0
-          unless on (job, namespace, topology) (
-            rainband_topology_late_total offset 10m or rainband_topology_uptime_seconds > 600
+          (
+            increase(rainband_topology_late_total[10m]) > 0
+            or rainband_topology_late_total > 0
+            unless on (job, namespace, topology) (
+              rainband_topology_late_total offset 10m or rainband_topology_uptime_seconds > 600
+            )
           )
+          unless on (job, namespace, topology) min_over_time(rainband_topology_tolerated{kind="late_rows"}[10m]) == 1
         labels: {severity: warn}
         annotations:
           summary: "{{ $labels.topology }} has late rows: see rainband dead-letters {{ $labels.topology }} --late"

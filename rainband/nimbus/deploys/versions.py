@@ -10,8 +10,9 @@ from msgspec.structs import replace
 
 from rainband.checkpoints.going_back import rewritten_sinks
 from rainband.cluster.store import VALUE_BYTES_MAX
-from rainband.errors import Refused
+from rainband.errors import Refused, without_passwords
 from rainband.nimbus.entries import TopologyEntry, TopologyRow
+from rainband.nimbus.reporting.timeline import TEXT_CHARACTERS_MAX
 from rainband.records.checkpoints import EVERYTHING, Checkpoint
 from rainband.records.deploys import KeptVersion, Version, Versions
 from rainband.records.requests import Restore, Submit
@@ -76,6 +77,7 @@ def following(old: TopologyEntry, row: TopologyRow, request: Submit, last: Check
         earlier=earlier[-kept:],
         rollback_to=request.rollback_to,
         with_state=request.with_state,
+        rollback_reason=without_passwords(request.reason)[:TEXT_CHARACTERS_MAX],
         started_over_at=row.submitted_at if EVERYTHING in dropped else old.row.started_over_at,
         positions=kept_version(old, request.name, request.rollback_to).positions if request.with_state else {},
     )

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from rainband.errors import without_passwords
 from rainband.metrics.causes import cause_in
+from rainband.metrics.new_errors import fingerprints_of
 from rainband.nimbus.entries import TopologyEntry
 from rainband.nimbus.reporting.event_log import count_of, slot_names
 from rainband.records.events import Event, EventKind
@@ -56,12 +57,13 @@ class Timeline:
         else:
             kind = EventKind.DEPLOYED
             text = f"deployed in place of version {predecessor.row.version}"
-        self._add(entry, kind, f"{text}{paused}: {resizing}" if resizing else f"{text}{paused}")
+        text = f"{text}{paused}: {resizing}" if resizing else f"{text}{paused}"
+        self._add(entry, kind, f"{text}; --verify found: {row.rollback_reason}" if row.rollback_reason else text)
 
     def add_change(self, old: TopologyEntry, new: TopologyEntry | None) -> None:
         """Record what a write has changed about a run. None means that it was removed."""
         if new is None:
-            self._add(old, EventKind.KILLED, "killed")
+            self._add(old, EventKind.KILLED, describe_kill(old))
             return
         if new.row.failure and not old.row.failure:
             reason = new.row.failure.partition("\n")[0]
@@ -82,6 +84,23 @@ class Timeline:
         text = f"supervisor {supervisor} restarted, and its workers had ended"
         self._add_host_event(entry, EventKind.HOST_RESTARTED, supervisor, text)
 
+    def add_nimbus_start(self, entry: TopologyEntry, address: str) -> None:
+        self._add(entry, EventKind.NIMBUS_STARTED, f"Nimbus at {address} restarted or took over")
+
+    def add_outage(self, entry: TopologyEntry, component: str, reason: str) -> None:
+        self._add(entry, EventKind.OUTAGE_BEGAN, f"outage in {label_of(entry, component)}: {reason}")
+
+    def add_outage_end(self, entry: TopologyEntry, component: str, seconds: float) -> None:
+        text = f"outage in {label_of(entry, component)} ended after {describe_duration(seconds)}"
+        self._add(entry, EventKind.OUTAGE_ENDED, text)
+
+    def add_replay(self, entry: TopologyEntry, component: str, replayed: int, left: int) -> None:
+        text = f"replayed {describe_letters(entry, component, replayed)}"
+        self._add(entry, EventKind.REPLAYED, f"{text}; {left:,} could not be replayed" if left else text)
+
+    def add_discard(self, entry: TopologyEntry, component: str, count: int) -> None:
+        self._add(entry, EventKind.DISCARDED, f"discarded {describe_letters(entry, component, count)}")
+
     def add_errors(self, entry: TopologyEntry, errors: Iterable[ErrorRecord]) -> None:
         """Record masked errors. A fatal one is the death of its worker."""
         first_fatal: dict[tuple[str, int], ErrorRecord] = {}
@@ -97,9 +116,13 @@ class Timeline:
 
     def _add_error(self, entry: TopologyEntry, kind: EventKind, error: ErrorRecord) -> None:
         is_death = kind is EventKind.WORKER_DIED
-        text = f"worker on {error.host}:{error.port} died" if is_death else "new error"
+        deploy = entry.row.deploy
+        is_old = not is_death and deploy is not None and deploy.had_before(error.component, fingerprints_of(error))
+        text = "same error as before" if is_old else "new error"
+        if is_death:
+            text = f"worker on {error.host}:{error.port} died"
         if not error.component.startswith("__"):
-            text += f" in {entry.plan.labels.get(error.component, error.component)}"
+            text += f" in {label_of(entry, error.component)}"
         text += f": {SUPERVISOR_PREFIX.sub('', error.error)}"
         first_at = error.first_at or error.at
         event = replace(
@@ -109,6 +132,7 @@ class Timeline:
             last_at=error.at if is_death else first_at,
             workers=(f"{error.host}:{error.port}",) if error.port else (),
             error=error,
+            is_old_error=is_old,
         )
         self._events.append(event)
 
@@ -132,6 +156,31 @@ def make_event(entry: TopologyEntry, kind: EventKind, text: str) -> Event:
         topology_id=entry.topology_id,
         submitted_at=entry.row.submitted_at,
     )
+
+
+def label_of(entry: TopologyEntry, component: str) -> str:
+    return entry.plan.labels.get(component, component)
+
+
+def describe_kill(entry: TopologyEntry) -> str:
+    row = entry.row
+    text = "killed"
+    if row.savepoint_file:
+        text += f", with a savepoint in {row.savepoint_file}"
+    if row.outages:
+        text += f", during the outage in {', '.join(label_of(entry, name) for name in sorted(row.outages))}"
+    return text
+
+
+def describe_letters(entry: TopologyEntry, component: str, count: int) -> str:
+    letters = count_of(count, "dead letter")
+    return f"{letters} of {label_of(entry, component)}" if component else letters
+
+
+def describe_duration(seconds: float) -> str:
+    if seconds < 120:
+        return f"{max(0.0, seconds):.0f} s"
+    return f"{seconds / 60:.0f} min" if seconds < 7200 else f"{seconds / 3600:.1f} h"
 
 
 def describe_resizing(old: TopologyEntry, new: TopologyEntry) -> str:

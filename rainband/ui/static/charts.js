@@ -13,7 +13,7 @@ const LABEL = 0.22; // of the width, which the label of a mark may need
 /**
  * `lines` are [{name, of: point => value, kind}], on a linear scale from zero, or with `log` on a logarithmic one.
  * With `heat`, the histograms of the points are drawn behind them. Darker cells stand for more rows.
- * `marks` are events, as [{at, until, label, title, isFault}].
+ * `marks` are events, as [{at, until, label, title, isFault, isStart}].
  */
 export function chart({ title, points, lines, unit, log = false, heat = false, seconds = 300, marks = [] }) {
   const end = points.at(-1)?.at ?? 0;
@@ -42,10 +42,10 @@ export function chart({ title, points, lines, unit, log = false, heat = false, s
 
 const percent = (part) => `${(100 * part).toFixed(1)}%`;
 
-/** The marks in the last `span` seconds. Those that are close form a group, led by a fault or else by the newest. */
+/** The marks in the last `span` seconds. Those that are close form a group, led by a deploy, a fault or else the newest. */
 function grouped(marks, end, span) {
   const groups = [];
-  for (const mark of marks.filter(({ at, until }) => until >= end - span && at <= end).toSorted((a, b) => b.isFault - a.isFault || b.until - a.until)) {
+  for (const mark of marks.filter(({ at, until }) => until >= end - span && at <= end).toSorted((a, b) => b.isStart - a.isStart || b.isFault - a.isFault || b.until - a.until)) {
     const group = groups.find(([leader]) => Math.abs(leader.until - mark.until) <= LABEL * span);
     if (group) group.push(mark);
     else groups.push([mark]);
@@ -54,9 +54,9 @@ function grouped(marks, end, span) {
 }
 
 /** A line, or a band for a crash loop. The first mark of a `group` carries its label. */
-function markOf({ at, until, title, isFault }, group, scale) {
+function markOf({ at, until, title, isFault, isStart }, group, scale) {
   const style = { left: percent(Math.max(0, scale.across(at))), right: percent(1 - Math.min(1, scale.across(until))) };
-  return h("div", { class: isFault ? "mark fault" : "mark", style, title }, group && labelOf(group));
+  return h("div", { class: ["mark", isFault && "fault", isStart && "start"].filter(Boolean).join(" "), style, title }, group && labelOf(group));
 }
 
 function labelOf(group) {

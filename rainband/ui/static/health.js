@@ -4,8 +4,11 @@ import { h } from "./dom.js";
 import { count } from "./format.js";
 import { linkOf, sentence, words } from "./words.js";
 
-/** The verdict of the worst finding about a component, or undefined. */
-export const verdictOf = (now, name) => now.health.findings.find((finding) => finding.component === name)?.verdict;
+/** The findings that affect the verdict. The others are warnings, or bad rows within the tolerance. */
+export const problemsOf = (health) => health?.findings.filter((finding) => finding.verdict !== "healthy") ?? [];
+
+/** The verdict of the worst problem of a component, or undefined. */
+export const verdictOf = (now, name) => problemsOf(now.health).find((finding) => finding.component === name)?.verdict;
 
 export const lettersOf = (name, late) => `#/letters/${encodeURIComponent(name)}/${late ? "late" : ""}`;
 
@@ -16,7 +19,7 @@ export function sentences(now) {
   const isSaid = (text) => findings.some((finding) => finding.text === text);
   const adds = !isSaid(diagnosis.text) && !(diagnosis.cause === "failing" && verdictOf(now, diagnosis.component));
   const isAdvised = findings.some((finding) => finding.cure.endsWith(diagnosis.cure));
-  return h("section", { class: findings.length ? "sentence troubled" : "sentence", "aria-live": "polite" },
+  return h("section", { class: problemsOf(now.health).length ? "sentence troubled" : "sentence", "aria-live": "polite" },
     findings.map((finding) => h("div", { key: `${finding.kind} ${finding.component}`, class: `finding ${finding.verdict}` },
       h("p", null, words(finding.text, null, link, labels)), cureOf(now, finding))),
     adds && h("div", { key: "limit" }, h("p", null, words(diagnosis.text, diagnosis, link, labels)), !isAdvised && cureOf(now, diagnosis)),

@@ -59,7 +59,7 @@ function groupingBetween(now, step, reader) {
 }
 
 /** The worst finding about one of the components of a step. */
-export const findingOf = (now, step) => now.health.findings.find((finding) => step.components.includes(finding.component));
+export const findingOf = (now, step) => now.health.findings.find((finding) => finding.verdict !== "healthy" && step.components.includes(finding.component));
 
 /** The statistics with an edge from each joined table. Tasks read it themselves, so nothing subscribes to its spout. */
 export function withTables(now, steps) {

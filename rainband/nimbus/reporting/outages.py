@@ -1,0 +1,72 @@
+"""Gives each outage a beginning and an end in the timeline. Pure.
+
+Open outages are stored in the topology's row, so one outage stays one through deploys, crashes and restarts of Nimbus.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from rainband.metrics.retry_advice import OUTAGE_ADVICE
+from rainband.nimbus.entries import Outage
+from rainband.nimbus.topologies import KnownTopologies, KnownTopology
+from rainband.nimbus.workers.reports import NewestHeartbeat
+from rainband.records.heartbeats import WorkerHeartbeat
+
+RESTART_S = 10.0  # that a new worker gets to run into an outage again
+RAISING = "next_tuple keeps raising exceptions"
+
+
+def follow_outages(
+    topologies: KnownTopologies, known: KnownTopology, beats: Iterable[WorkerHeartbeat], wall: float
+) -> None:
+    """Record the outages that have begun or ended with these heartbeats. If the write fails, the next call retries."""
+    entry = known.entry
+    notices = known.reports.error_log.outage_notices
+    tasks = (task for beat in beats if beat.topology_id == entry.topology_id for task in beat.tasks)
+    if not (entry.row.outages or notices or any(task.outage or task.raising for task in tasks)):
+        return
+    workers = [heard for heard in known.reports.newest.values() if heard.present]
+    reported = find_reported(workers)
+    acked = known.statistics.rows_processed()
+    outages = dict(entry.row.outages)
+    ended = []
+    if 0 < len(entry.slots) == known.reports.running(entry):
+        unreported = outages.keys() - reported.keys()
+        ended = [name for name in unreported if is_over(name, outages[name], acked[name], workers, wall)]
+    begun = {name: reason for name, reason in (notices | reported).items() if name not in outages}
+    for name in ended:
+        del outages[name]
+    for name in begun:
+        outages[name] = Outage(wall, None if name in reported else acked[name])
+    if (begun or ended) and not topologies.try_write(entry, entry.with_row(outages=outages)):
+        return
+    notices.clear()
+    for name in sorted(ended):
+        topologies.timeline.add_outage_end(entry, name, wall - entry.row.outages[name].at)
+    for name, reason in sorted(begun.items()):
+        topologies.timeline.add_outage(entry, name, reason.removesuffix(f". {OUTAGE_ADVICE}"))
+
+
+def find_reported(workers: Iterable[NewestHeartbeat]) -> dict[str, str]:
+    """Return the reason of each component whose tasks report an outage."""
+    reasons = {}
+    for heard in workers:
+        for task in heard.recent.tasks():
+            if task.outage or (task.raising and not task.emitted):
+                reasons[task.component] = task.outage or RAISING
+    return reasons
+
+
+def is_over(component: str, outage: Outage, acked: int, workers: list[NewestHeartbeat], wall: float) -> bool:
+    """Whether an outage that no task reports has ended. `acked` is the total of its component in this run."""
+    beats = [heard.beat for heard in workers]
+    for beat in beats:
+        tasks = [task for task in beat.tasks if task.component == component]
+        if tasks and (beat.uptime_s < min(RESTART_S, wall - outage.at) or any(task.raising for task in tasks)):
+            return False
+    if outage.acked is None:
+        return True
+    # Without state, the rows wait in their spouts, which only report the beginning.
+    are_rows_waiting = any(task.pending or task.retrying for beat in beats for task in beat.tasks)
+    return acked not in (0, outage.acked) or not are_rows_waiting
