@@ -134,7 +134,7 @@ def notifier(fault="", has_state=True):
 
 
 @pytest.fixture
-def cluster():
+def cluster(background):
     DOWN.clear()
     TOTALS.clear()
     with LocalCluster(virtual_clock=True) as cluster:

@@ -73,7 +73,7 @@ def job(spout, bolt, workers=1):
 
 
 @pytest.fixture
-def cluster():
+def cluster(background):
     with LocalCluster(virtual_clock=True) as made:
         yield made
 

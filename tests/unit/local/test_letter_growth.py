@@ -56,7 +56,7 @@ def job(last, bad=(), bad_below=(), has_state=True):
 
 
 @pytest.fixture
-def cluster():
+def cluster(background):
     with LocalCluster(virtual_clock=True) as cluster:
         yield cluster
 

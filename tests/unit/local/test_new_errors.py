@@ -86,7 +86,7 @@ def job(bug=(), has_state=True, workers=1, last=10**9):
 
 
 @pytest.fixture
-def cluster():
+def cluster(background):
     with LocalCluster(virtual_clock=True) as made:
         yield made
 

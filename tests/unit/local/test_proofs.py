@@ -162,7 +162,7 @@ def job(spouts, *bolts, config=None):
 
 
 @pytest.fixture
-def cluster():
+def cluster(background):
     with LocalCluster(virtual_clock=True, supervisors=1) as made:
         yield made
 

@@ -10,6 +10,7 @@ from rainband.metrics.new_errors import Blame
 from rainband.metrics.next_step import choose_next_step
 from rainband.nimbus.deploys.window_repair import has_stored_rows
 from rainband.records.heartbeats import ErrorRecord, TaskCount
+from rainband.records.statistics import ComponentStatistics
 
 LOG = []
 DAY = 86_400
@@ -101,7 +102,7 @@ class Job:
 
 
 @pytest.fixture
-def job():
+def job(background):
     LOG.clear()
     with LocalCluster(virtual_clock=True) as cluster:
         job = Job(cluster)
@@ -179,7 +180,7 @@ def test_it_takes_ten_unreadable_records_to_blame_a_deploy(job):
 
 @pytest.mark.parametrize(("kind", "count", "with_state"), [("spout", 9, False), ("spout", 10, True), ("bolt", 1, True)])
 def test_a_few_bad_records_do_not_undo_a_deploy_that_dropped_state(kind, count, with_state):
-    component = SimpleNamespace(component="sales", kind=kind, new_dead_letters=count, windows_failed=0)
+    component = ComponentStatistics("sales", kind=kind, new_dead_letters=count)
     now = SimpleNamespace(
         name="sales", components={"sales": component}, window_repair=None, undo_to=1, undo_with_state=True
     )

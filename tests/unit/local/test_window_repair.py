@@ -11,8 +11,9 @@ from rainband import Bolt, LocalCluster, ReliableSpout, Sink, State, TopologyBui
 from rainband.cli.dead_letters import replay_letters
 from rainband.cli.deploy_checks import point_to_rollback
 from rainband.metrics.new_errors import Blame, Deploy, fingerprints_of
-from rainband.nimbus.deploys.window_repair import advise_repair, find_blame, find_silent_failures
-from rainband.records.heartbeats import ErrorRecord
+from rainband.nimbus.deploys.caused_letters import find_caused_letters
+from rainband.nimbus.deploys.window_repair import advise_repair, find_blame
+from rainband.records.heartbeats import ErrorRecord, TaskCount
 from rainband.records.tallies import Tally
 from rainband.sinks import PrintSink
 
@@ -126,7 +127,7 @@ class Job:
 
 
 @pytest.fixture
-def job():
+def job(background):
     VIEWS.clear()
     with LocalCluster(virtual_clock=True) as cluster:
         yield Job(cluster)
@@ -217,6 +218,21 @@ def test_no_rollback_is_advised_if_it_cannot_help(old, new, kept, reason):
     assert reason in repair.advice
 
 
+def find_caused(entry, errors, tallies, uptime_s=5.0, earlier_bugs=frozenset()):
+    """What the version has caused, if its workers tell no causes, like those of 0.13.0."""
+    before = entry.row.deploy.letters_before
+    tasks = [
+        TaskCount(1, name, dead_letters=tally.dead_letters - before.get(name, 0)) for name, tally in tallies.items()
+    ]
+    return find_caused_letters(entry, errors, tasks, tallies, uptime_s, earlier_bugs)
+
+
+def blame_of(entry, errors, tallies, uptime_s):
+    earlier = entry.row.deploy.earlier_blame
+    earlier_bugs = set(earlier.fingerprints if earlier else ())
+    return find_blame(entry, find_caused(entry, errors, tallies, uptime_s, earlier_bugs), earlier_bugs)
+
+
 @pytest.mark.parametrize(
     ("component", "is_new", "total", "is_blamed"),
     [("parse", True, 6, True), ("parse", False, 6, False), ("parse", True, 5, False), ("table", True, 6, False)],
@@ -225,7 +241,7 @@ def test_only_new_errors_with_new_dead_letters_above_a_window_are_blamed(compone
     deploy = Deploy(0.0, rollback_to=1, letters_before={component: 5})
     entry = SimpleNamespace(plan=ads().plan, row=SimpleNamespace(version=2, deploy=deploy, tallies={}))
     error = ErrorRecord(component, 1, "host", 1, 0.0, "KeyError", is_new=is_new)
-    assert bool(find_blame(entry, [error], {component: Tally(dead_letters=total)}, 5.0)) == is_blamed
+    assert bool(blame_of(entry, [error], {component: Tally(dead_letters=total)}, 5.0)) == is_blamed
 
 
 @pytest.mark.parametrize(
@@ -241,14 +257,14 @@ def test_only_new_errors_with_new_dead_letters_above_a_window_are_blamed(compone
 def test_dead_letters_without_an_error_are_blamed_if_they_begin_with_the_deploy(before, tally, uptime_s, is_blamed):
     deploy = Deploy(0.0, rollback_to=1, letters_before={"parse": before})
     entry = SimpleNamespace(plan=ads().plan, row=SimpleNamespace(version=2, deploy=deploy, tallies={}))
-    assert bool(find_blame(entry, [], {"parse": tally}, uptime_s)) == is_blamed
+    assert bool(blame_of(entry, [], {"parse": tally}, uptime_s)) == is_blamed
 
 
 @pytest.mark.parametrize(("earlier", "blamed"), [("views", {"parse"}), ("parse", set()), ("old_name", set())])
 def test_dead_letters_are_not_new_after_a_rename_or_in_a_job_without_state(earlier, blamed):
     row = SimpleNamespace(deploy=Deploy(0.0, rollback_to=1), tallies={earlier: Tally(dead_letters=1)})
     entry = SimpleNamespace(plan=ads().plan, row=row)
-    assert find_silent_failures(entry, [], {"parse": Tally(dead_letters=10)}, 5.0) == blamed
+    assert find_caused(entry, [], {"parse": Tally(dead_letters=10)}).keys() == blamed
 
 
 @pytest.mark.parametrize("starts_over", [False, True])
@@ -287,10 +303,10 @@ def test_the_blame_reaches_back_to_the_last_good_version(last_version, rows, is_
     earlier = Blame(1, last_version, rows, tuple(fingerprints_of(old_error)))
     deploy = Deploy(0.0, rollback_to=3, letters_before={"parse": rows}, earlier_blame=earlier)
     entry = SimpleNamespace(plan=ads().plan, row=SimpleNamespace(version=4, deploy=deploy, tallies={}))
-    blame = find_blame(entry, [new_error if is_new else old_error], {"parse": Tally(dead_letters=rows + 4)}, 5.0)
+    blame = blame_of(entry, [new_error if is_new else old_error], {"parse": Tally(dead_letters=rows + 4)}, 5.0)
     assert (blame.good_version, blame.rows) == expected
     assert (earlier.fingerprints[0] in blame.fingerprints) == (blame.good_version == 1)
-    assert find_blame(entry, [], {"parse": Tally(dead_letters=rows)}, 5.0) == earlier
+    assert blame_of(entry, [], {"parse": Tally(dead_letters=rows)}, 5.0) == earlier
 
 
 @pytest.mark.parametrize(("rollback_to", "raised", "blamed"), [(1, 0, {"parse"}), (1, 1, set()), (0, 0, set())])
@@ -298,7 +314,7 @@ def test_a_silent_failure_needs_an_earlier_version_and_at_most_a_notice(rollback
     row = SimpleNamespace(deploy=Deploy(0.0, rollback_to=rollback_to), tallies={})
     entry = SimpleNamespace(plan=ads().plan, row=row)
     errors = [ErrorRecord("parse", 1, "host", 1, 0.0, "text", count=raised)]
-    assert find_silent_failures(entry, errors, {"parse": Tally(dead_letters=10)}, 5.0) == blamed
+    assert find_caused(entry, errors, {"parse": Tally(dead_letters=10)}).keys() == blamed
 
 
 @pytest.mark.parametrize(("version", "is_fixed"), [(2, False), (3, True)])

@@ -2,14 +2,17 @@
 
 import pytest
 
+from kit.background import background  # noqa: F401
 from rainband import Bolt, LocalCluster, Sink, TopologyBuilder
 from rainband.cli.failures import FirstErrors
 from rainband.cli.monitor_text import explanations
+from rainband.metrics.diagnosis import diagnose
 from rainband.metrics.health import with_health
 from rainband.metrics.row_safety import with_row_safety
 from rainband.metrics.terms import Terms
 from rainband.metrics.trends import Lately, Trend
 from rainband.records.health import Finding, Verdict, see
+from rainband.records.placement import TopologyStatus
 from rainband.records.statistics import Cause, ComponentStatistics, Diagnosis, Statistics
 from rainband.sources import IterableSpout
 
@@ -60,9 +63,10 @@ def wait_for_cure(running, kind):
     ("bolt", "sink", "safety"),
     [
         (Call(), Discard(), "Rows are safe: they wait, and are dead-lettered only if this lasts an hour."),
-        (Parse(), Refused(), "Some rows have been dead-lettered. The others wait until a write succeeds."),
+        (Parse(), Refused(), "Rows are safe: they wait until a write succeeds."),
     ],
 )
+@pytest.mark.usefixtures("background")
 def test_in_an_outage_reconnecting_is_the_last_option(bolt, sink, safety):
     with LocalCluster(virtual_clock=True) as cluster:
         running = submit(cluster, bolt, sink)
@@ -75,6 +79,7 @@ def test_in_an_outage_reconnecting_is_the_last_option(bolt, sink, safety):
     assert "in after_failure_on. See: rainband errors job" in cure
 
 
+@pytest.mark.usefixtures("background")
 def test_an_outage_without_state_quotes_its_error_once():
     with LocalCluster(virtual_clock=True) as cluster:
         running = submit(cluster, Call(), None)
@@ -148,3 +153,23 @@ def test_rows_that_may_not_come_through_are_not_said_to_wait(kind, counts, safet
     now = Statistics("job", components={"work": ComponentStatistics("work", kind="bolt", tasks=1, **counts)}, evicted=7)
     finding = Finding.of(Verdict.FAILING, kind, "It happened.", "Act.", "work")
     assert with_row_safety(finding, now, Terms(has_state=True)).cure.startswith(safety)
+
+
+def test_an_outage_mentions_the_dead_letters_of_its_own_component():
+    sink = ComponentStatistics("write", kind="bolt", outage="refused", delivery="exactly-once", new_dead_letters=1)
+    finding = Finding.of(Verdict.FAILING, "stuck", "It is stuck.", "", "write")
+    now = Statistics("job", components={"write": sink})
+    assert with_row_safety(finding, now, Terms(has_state=True)).cure.startswith("Some of its rows have been dead-")
+
+
+def test_no_dead_letters_are_counted_while_a_worker_loads_its_store():
+    bolt = ComponentStatistics("work", kind="bolt", dead_letters=1181, stored_dead_letters=0)
+    now = Statistics("job", components={"work": bolt}, workers_wanted=2, workers_running=1)
+    finding = Finding.of(Verdict.DEGRADED, "dead_letters", "It happened.", "Act.", "work")
+    assert with_row_safety(finding, now, Terms(has_state=True)).cure == "Act."
+
+
+@pytest.mark.parametrize("is_copying", [False, True])
+def test_the_spouts_are_not_called_paused_while_a_rebalance_copies_state(is_copying):
+    now = Statistics("job", status=TopologyStatus.REBALANCING, is_copying=is_copying)
+    assert ("are paused" in diagnose(now).text) is not is_copying

@@ -4,6 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from kit.clusters import WALL, beat, heartbeat, word_count
+from rainband.cli.events import fold_old_errors
 from rainband.cluster.blobs import MemoryBlobs
 from rainband.cluster.event_store import KEPT_S, PER_KIND_MAX, EventStore
 from rainband.cluster.memory_store import MemoryStore
@@ -12,7 +13,7 @@ from rainband.metrics.repeats import CRASH_LOOP_GAP_S
 from rainband.nimbus.core import NimbusCore
 from rainband.nimbus.reporting.events import EventRecorder
 from rainband.records.events import Event, GetEvents
-from rainband.records.heartbeats import ErrorRecord, HeldErrors
+from rainband.records.heartbeats import ErrorRecord, HeldErrors, TaskCount
 from rainband.records.requests import Activate, Deactivate, Failure, GetErrors, Kill, Rebalance, Submit
 from rainband.records.statistics import Errors
 
@@ -44,10 +45,10 @@ class Cluster:
         self.recorder.record(self.core.timeline, self.wall)
         return response
 
-    def report(self, *errors, after_s=1.0, **fields):
+    def report(self, *errors, after_s=1.0, tasks=(), **fields):
         entry = self.core.find_entry("wc")
         workers = [
-            beat(entry.topology_id, slot.port, version=entry.assignment.version, errors=errors, **fields)
+            beat(entry.topology_id, slot.port, 1, *tasks, version=entry.assignment.version, errors=errors, **fields)
             for slot in entry.slots
         ]
         self.call(heartbeat("a", *workers), after_s)
@@ -173,6 +174,52 @@ def test_a_worker_dies_once_even_if_several_of_its_tasks_fail_to_load():
     cluster = Cluster()
     cluster.report(*[cluster.error(task=task, is_fatal=True) for task in (6, 7)])
     assert [(event.kind, event.count) for event in cluster.events()[1:]] == [("worker_died", 1)]
+
+
+def test_errors_that_the_previous_version_had_share_one_line():
+    cluster = Cluster()
+    routine = [{"text": "ValueError: 7"}, {"text": "KeyError: 'CHF'", "cause": "KeyError in wc.py:5"}]
+    cluster.report(*[cluster.error(**fields) for fields in routine])
+    cluster.deploy()
+    cluster.report(*[cluster.error(**fields) for fields in routine], cluster.error("Typo", cause="Typo in wc.py:9"))
+    assert cluster.lines()[3] == ("error", 2, "same error as before in split: ValueError: 7")
+    texts = [event.text for event in fold_old_errors(cluster.events())[4:]]
+    assert texts == ["2 earlier errors continue (see events --all)", "new error in split: Typo"]
+
+
+def test_each_outage_begins_and_ends_once_through_restarts_and_deploys(tmp_path):
+    def report(outage="", **fields):
+        cluster.report(tasks=(TaskCount(6, "split", outage=outage),), **{"uptime_s": cluster.now + 100, **fields})
+
+    cluster = Cluster(tmp_path)
+    for outage in ("it is down", "it is down", "", "it is down again"):
+        report(outage)
+    cluster.restart()
+    cluster.core.record_start()
+    report("it is down again")
+    cluster.deploy()
+    report(uptime_s=1.0)  # it has not tried yet
+    report("it is down again")
+    report()
+    assert [text for _, _, text in cluster.lines()] == [
+        "outage in split: it is down",
+        "outage in split ended after 2 s",
+        "outage in split: it is down again",
+        "Nimbus at in process restarted or took over",
+        "deployed in place of version 1",
+        "outage in split ended after 5 s",
+    ]
+
+
+def test_a_rollback_has_its_reason_and_a_kill_its_savepoint():
+    cluster = Cluster()
+    cluster.deploy()
+    cluster.deploy(rollback_to=1, reason="redis://u:hunter2@db is down")
+    cluster.call(Kill("wc", 0.0, savepoint_file="/backups/wc.savepoint"))
+    assert [text for _, _, text in cluster.lines()[1:]] == [
+        "rolled back to version 1; --verify found: redis://u:***@db is down",
+        "killed, with a savepoint in /backups/wc.savepoint",
+    ]
 
 
 def event_at(at, kind="deployed", traceback=None):
