@@ -146,10 +146,11 @@ def without_routine_letters(stored):
 
 
 @pytest.fixture(params=["clean", pytest.param("dirty", marks=pytest.mark.slow)])
-def background(request, monkeypatch):
+def background(request):
     """Whether the test's topologies have the dirty job in them."""
     if request.param == "clean":
-        return False
+        yield False
+        return
     create_topology = TopologyBuilder.create_topology
     statistics = Running.statistics
     dead_letters = Running.dead_letters
@@ -163,7 +164,8 @@ def background(request, monkeypatch):
     def list_own_letters(running, *arguments, **options):
         return without_routine_letters(dead_letters(running, *arguments, **options))
 
-    monkeypatch.setattr(Running, "dead_letters", list_own_letters)
-    monkeypatch.setattr(TopologyBuilder, "create_topology", create_with_background)
-    monkeypatch.setattr(Running, "statistics", lambda running: without_routine(statistics(running)))
-    return True
+    with pytest.MonkeyPatch.context() as patches:  # the fixture `monkeypatch` would then outlast the test's cluster
+        patches.setattr(TopologyBuilder, "create_topology", create_with_background)
+        patches.setattr(Running, "statistics", lambda running: without_routine(statistics(running)))
+        patches.setattr(Running, "dead_letters", list_own_letters)
+        yield True

@@ -114,7 +114,11 @@ class Deployed:
 def test_an_undo_reverses_renames_and_drops_only_what_the_deploy_has_added(states, renamed, dropped):
     options, went_back = undo(Deployed(plan_with(**states)), plan_with(count="a"), renamed, has_dropped=False)
     adjustments = options.pop("adjustments")
-    assert (sorted(adjustments.drop_state), options, went_back) == (dropped, {"undoes_submit": True}, False)
+    assert (sorted(adjustments.drop_state), options, went_back) == (
+        dropped,
+        {"undoes_submit": True, "reason": ""},
+        False,
+    )
     assert adjustments.rename_state == {new: old for old, new in renamed.items()}
 
 
@@ -122,7 +126,7 @@ def test_an_undo_reverses_renames_and_drops_only_what_the_deploy_has_added(state
 def test_an_undo_returns_to_the_earlier_state_if_the_current_one_will_not_do(has_dropped, fits):
     plan = plan_with(count="a")
     options, went_back = undo(Deployed(plan, fits), plan, {}, has_dropped=has_dropped)
-    assert (options, went_back) == ({"with_state": True, "undoes_submit": True}, True)
+    assert (options, went_back) == ({"with_state": True, "undoes_submit": True, "reason": ""}, True)
 
 
 class Count(StatefulBolt):
