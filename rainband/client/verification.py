@@ -88,9 +88,9 @@ def count_blamed_rows(blamed: list[Finding], now: Statistics, errors: Sequence[E
     records = [error for error in errors if error.component in suspects]
     share = sum(error.count for error in records if error.is_new) / sum(error.count for error in records)
     share *= sum(bolts[name].errors for name in suspects) / sum(bolt.errors for bolt in bolts.values())
-    # That share is too low if older errors pass on a retry. A spout's report of a dead letter names the bolt.
+    # That share is off if older errors pass on a retry. A spout's report of a dead letter names the bolt, and is exact.
     given_up = sum(error.count for error in errors for name in suspects if error.is_new and f"'{name}'" in error.cause)
-    return min(count_rows(blamed), max(given_up, round((now.failed - now.replayed) * share)))
+    return min(count_rows(blamed), given_up or round((now.failed - now.replayed) * share))
 
 
 def find_letter_growth(

@@ -14,6 +14,7 @@ from rainband.metrics.trends import MANY_ROWS, Lately
 from rainband.records.health import Finding, Verdict, see
 from rainband.records.statistics import ComponentStatistics, Statistics
 
+WITHIN = ", which is within the tolerance"
 TRIES = 6  # of a row, with the default max_retries
 
 
@@ -35,7 +36,7 @@ def find_bad_rows(now: Statistics, component: ComponentStatistics, lately: Latel
             return Verdict.HEALTHY
         return Verdict.FAILING if count >= MANY_ROWS and share >= FAILS else Verdict.DEGRADED
 
-    within = ", which is within the tolerance" if is_tolerated else ""
+    within = WITHIN if is_tolerated else ""
     if trend.dead_letters:
         text = f"`{name}` has dead-lettered {rows(trend.dead_letters)} in the last minute{within}."
         cure = see("dead-letters", now.name, advice=advise_on_dead_letters(now, component, terms))
@@ -91,7 +92,8 @@ def find_letters_before(now: Statistics, lately: Lately, terms: Terms) -> Iterat
     for name, recent in lately.given_up_before.items():
         if name in now.components and (count := min(recent, now.components[name].dead_letters)):
             is_tolerated = count < terms.of(name).tolerance * lately.rows_before.get(name, 0)
-            text = f"`{name}` dead-lettered {rows(count)} just before the last deploy or rollback."
+            within = WITHIN if is_tolerated else ""
+            text = f"`{name}` dead-lettered {rows(count)} just before the last deploy or rollback{within}."
             verdict = Verdict.HEALTHY if is_tolerated else Verdict.DEGRADED
             yield Finding.of(verdict, "dead_letters", text, see("dead-letters", now.name), name)
 

@@ -17,6 +17,9 @@ ROUTINE_PAUSE_S = 30.0  # it has dead letters in every minute, and costs a long 
 TOLERANCE = {"topology.health.tolerance.percent": 5}
 SOURCE, STEP, SERVICE, WINDOW = COMPONENTS = ("zz-source", "zz-step", "zz-service", "zz-window")
 
+only_clean = pytest.mark.parametrize("background", ["clean"], indirect=True)
+"""For a test that counts all rows of its topology, and so would count those of the background."""
+
 
 class DirtySource(ReliableSpout):
     """Reads a batch at once, and another after each pause. Unless it `is_dirty`, all its rows are good."""
@@ -32,12 +35,14 @@ class DirtySource(ReliableSpout):
 
     def open(self, context):
         self.context = context
-        self.has_read = False
+        self.due = 0.0
 
     async def next_tuple(self):
-        if self.has_read:
-            await asyncio.sleep(self.pause_s)
-        self.has_read = True
+        now = asyncio.get_running_loop().time()
+        if now < self.due:
+            await asyncio.sleep(min(1.0, self.due - now))  # a deploy waits for this call
+            return
+        self.due = now + self.pause_s
         for n in range(self.n, self.n + BATCH):
             fault = choose_fault(n) if self.is_dirty else ""
             if fault == "unreadable":
@@ -115,6 +120,10 @@ def add_dirty_job(builder, *, is_dirty=True, bug=None, has_state=True, config=TO
     builder.set_bolt(SERVICE, FlakyService(), config=config).shuffle_grouping(STEP)
     if has_state:
         builder.set_bolt(WINDOW, Totals(), config=config).global_grouping(SERVICE)
+
+
+def list_own_errors(running):
+    return [error for error in running.errors() if error.component not in COMPONENTS]
 
 
 def without_routine(now):

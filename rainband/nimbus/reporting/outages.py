@@ -11,7 +11,7 @@ from rainband.metrics.retry_advice import OUTAGE_ADVICE
 from rainband.nimbus.entries import Outage
 from rainband.nimbus.topologies import KnownTopologies, KnownTopology
 from rainband.nimbus.workers.reports import NewestHeartbeat
-from rainband.records.heartbeats import WorkerHeartbeat
+from rainband.records.heartbeats import TaskCount, WorkerHeartbeat
 
 RESTART_S = 10.0  # that a new worker gets to run into an outage again
 RAISING = "next_tuple keeps raising exceptions"
@@ -26,14 +26,13 @@ def follow_outages(
     tasks = (task for beat in beats if beat.topology_id == entry.topology_id for task in beat.tasks)
     if not (entry.row.outages or notices or any(task.outage or task.raising for task in tasks)):
         return
-    workers = [heard for heard in known.reports.newest.values() if heard.present]
-    reported = find_reported(workers)
+    reported = find_reported(heard for heard in known.reports.newest.values() if heard.present)
     acked = known.statistics.rows_processed()
     outages = dict(entry.row.outages)
     ended = []
     if 0 < len(entry.slots) == known.reports.running(entry):
         unreported = outages.keys() - reported.keys()
-        ended = [name for name in unreported if is_over(name, outages[name], acked[name], workers, wall)]
+        ended = [name for name in unreported if is_over(known, name, acked[name], wall)]
     begun = {name: reason for name, reason in (notices | reported).items() if name not in outages}
     for name in ended:
         del outages[name]
@@ -58,15 +57,24 @@ def find_reported(workers: Iterable[NewestHeartbeat]) -> dict[str, str]:
     return reasons
 
 
-def is_over(component: str, outage: Outage, acked: int, workers: list[NewestHeartbeat], wall: float) -> bool:
+def is_over(known: KnownTopology, component: str, acked: int, wall: float) -> bool:
     """Whether an outage that no task reports has ended. `acked` is the total of its component in this run."""
-    beats = [heard.beat for heard in workers]
+    outage = known.entry.row.outages[component]
+    beats = [heard.beat for heard in known.reports.newest.values() if heard.present]
     for beat in beats:
-        tasks = [task for task in beat.tasks if task.component == component]
-        if tasks and (beat.uptime_s < min(RESTART_S, wall - outage.at) or any(task.raising for task in tasks)):
-            return False
+        is_young = beat.uptime_s < min(RESTART_S, wall - outage.at)
+        for task in beat.tasks:
+            if task.component == component and (task.raising or (is_young and not has_worked(task, known))):
+                return False
     if outage.acked is None:
         return True
     # Without state, the rows wait in their spouts, which only report the beginning.
     are_rows_waiting = any(task.pending or task.retrying for beat in beats for task in beat.tasks)
     return acked not in (0, outage.acked) or not are_rows_waiting
+
+
+def has_worked(task: TaskCount, known: KnownTopology) -> bool:
+    """Whether a task has shown that it works. A sink acks rows before it writes them, and a window before it closes."""
+    if known.entry.plan.components[task.component].sink_key is not None:
+        return bool(task.delay)
+    return task.windows_succeeded > 0 if task.has_windows else task.acked > 0

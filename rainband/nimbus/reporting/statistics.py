@@ -87,9 +87,10 @@ class TopologyStatistics:
         lately = earlier.lately(earlier.reports.heard_at)
         recent = {name: trend.dead_letters for name, trend in lately.trends.items() if trend.dead_letters}
         self._given_up_before = dict(Counter(lately.given_up_before) + Counter(recent))
-        rows = {name: lately.of(name).rows for name in recent}
-        rows_before = self._rows_before if lately.given_up_before else {}
-        self._rows_before = dict(Counter(rows_before) + Counter(rows))
+        rows = Counter({name: trend.rows for name, trend in lately.trends.items()})
+        for count in earlier._totals().values():
+            rows[count.component] += count.retrying
+        self._rows_before = dict(rows + Counter(lately.rows_before))
         self._forget_at = earlier.reports.heard_at + LATELY_S if recent else earlier._forget_at
 
     def errors(self, row: TopologyRow, component: str | None = None) -> tuple[ErrorRecord, ...]:
@@ -263,7 +264,7 @@ class TopologyStatistics:
         before = self._given_up_before if now < self._forget_at else {}
         crashes = self.reports.crash_loop
         lately = Lately(trends, crashes.in_a_row(now, self.reports.newest), crashes.lost(now), before, wall=wall)
-        lately = replace(lately, rows_before=self._rows_before)
+        lately = replace(lately, rows_before=self._rows_before if before else {})
         if entry is None:
             return lately
         row = entry.row

@@ -84,6 +84,7 @@ def test_a_typo_needs_only_a_plain_rollback_and_its_fix_is_not_blamed(cluster, i
     deploy(cluster, is_dirty=is_dirty)
     assert list_commands(running) == []
     assert not any(error.is_new for error in running.errors())
+    assert running.statistics().health.verdict == "healthy"
 
 
 @dirty_or_not

@@ -8,6 +8,7 @@ from random import Random
 
 import pytest
 
+from kit.background import only_clean
 from rainband import Bolt, LocalCluster, ReliableSpout, Sink, TopologyBuilder, Tumbling, WindowedBolt
 from rainband.cli import options
 from rainband.cli.main import run
@@ -94,7 +95,7 @@ def test_a_dead_letter_degrades_for_a_minute_and_counts_for_ever(cluster):
     assert found(after(5, cluster)) == ["degraded", "dead_letters"]
     now = after(75, cluster)
     assert (found(now), now.dead_letters, now.components["bolt"].dead_letters) == (["healthy"], 1, 1)
-    assert "shop:***@db" in running.errors()[0].traceback
+    assert "shop:***@db" in running.errors("bolt")[0].traceback
     assert "Sesame" not in str(running.errors())
 
 
@@ -129,7 +130,7 @@ def test_a_replay_warns_of_late_rows_and_leads_to_no_advice_on_lateness(cluster,
     cluster.advance(3)
     monkeypatch.setattr(options, "connect", lambda *given: cluster)
     monkeypatch.setattr(cluster, "close", lambda *given: None)
-    assert run(["dead-letters", "job", "--replay"]) == 0
+    assert run(["dead-letters", "job", "--replay", "--component", "first"]) == 0
     assert "will be late for 'bolt'" in capsys.readouterr().err
     now = after(2, cluster)
     assert (now.late, now.components["bolt"].lateness_needed_s) == (1, None)
@@ -302,6 +303,7 @@ def test_a_cure_has_its_command_as_fields(cluster):
     assert finding.cure == f"{finding.hint.advice} See: rainband dead-letters job --late"
 
 
+@only_clean
 def test_an_exit_in_a_task_fails_only_its_row(cluster):
     async def check(at):
         if at == 3:

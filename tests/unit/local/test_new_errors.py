@@ -6,6 +6,7 @@ import itertools
 import pydantic
 import pytest
 
+from kit.background import only_clean
 from rainband import Bolt, LocalCluster, ReliableSpout, State, StatefulBolt, TopologyBuilder
 from rainband.cli.dead_letters import lines
 from rainband.cli.deploy_checks import point_to_rollback, report_passed
@@ -202,6 +203,7 @@ def test_all_stored_dead_letters_are_counted_by_error_over_all_workers(cluster, 
     assert running.dead_letters().groups == ()
 
 
+@only_clean
 def test_letters_are_grouped_in_slices_while_the_store_changes(cluster, monkeypatch):
     monkeypatch.setattr(letter_answers, "STEP_LETTERS", 2)
     deploy(cluster, job(ALWAYS, last=60), seconds=9)

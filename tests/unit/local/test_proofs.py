@@ -5,6 +5,7 @@ import math
 
 import pytest
 
+from kit.background import list_own_errors
 from rainband import (
     Bolt,
     LatestJoinBolt,
@@ -299,7 +300,7 @@ class Joined(LatestJoinBolt):
 def test_a_table_that_never_catches_up_is_named_with_its_idle_s(cluster, workers):
     running = cluster.submit(job([Rows(count=3), Rows(5)], Joined(), config={"topology.workers": workers}))
     cluster.advance(15)
-    (notice,) = running.errors()
+    (notice,) = list_own_errors(running)
     assert "If `table` is a live feed, set its idle_s" in notice.error
     assert "If `table` is a live feed, set its idle_s" in running.statistics().standstill
     assert running.statistics().health.findings == ()  # it may be loading
@@ -325,4 +326,4 @@ def test_a_table_that_is_loading_in_another_worker_gets_no_notice(cluster):
     assert running.statistics().components["bolt"].emitted == 0
     cluster.advance(6)
     assert running.statistics().components["bolt"].emitted == 3
-    assert not running.errors()
+    assert not list_own_errors(running)

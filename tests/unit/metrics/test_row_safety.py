@@ -155,11 +155,13 @@ def test_rows_that_may_not_come_through_are_not_said_to_wait(kind, counts, safet
     assert with_row_safety(finding, now, Terms(has_state=True)).cure.startswith(safety)
 
 
-def test_an_outage_mentions_the_dead_letters_of_its_own_component():
-    sink = ComponentStatistics("write", kind="bolt", outage="refused", delivery="exactly-once", new_dead_letters=1)
+@pytest.mark.parametrize(("error", "safety"), [("OSError", "Some of its rows have"), ("KeyError", "Rows are safe")])
+def test_an_outage_mentions_only_its_own_dead_letters(error, safety):
+    counts = {"outage": "OSError: refused", "retrying": 10, "dead_letters": 1, "dead_letter_errors": (error,)}
+    sink = ComponentStatistics("write", kind="bolt", **counts)
     finding = Finding.of(Verdict.FAILING, "stuck", "It is stuck.", "", "write")
     now = Statistics("job", components={"write": sink})
-    assert with_row_safety(finding, now, Terms(has_state=True)).cure.startswith("Some of its rows have been dead-")
+    assert with_row_safety(finding, now, Terms(has_state=True)).cure.startswith(safety)
 
 
 def test_no_dead_letters_are_counted_while_a_worker_loads_its_store():
