@@ -18,6 +18,7 @@ from rainband.formats.fields import without_none
 from rainband.formats.json_writing import text_of
 from rainband.formats.plain import EPOCH, Columns, NanoTime, have_usual_offsets, moment_of, plain, plain_type, types_of
 from rainband.formats.script_types import ParquetType
+from rainband.topology.table_rows import list_values
 
 MISFITS = (ValueError, TypeError, ArithmeticError, arrow.ArrowNotImplementedError)
 JSON_TEXT = arrow.large_string()  # for lists and dicts whose items have no common type
@@ -40,6 +41,7 @@ SAFE: dict[type, tuple[Any, ...]] = {
     str: TEXTS,
     bytes: (arrow.binary(), arrow.large_binary()),
 }
+WIDER = {arrow.float32(): EXACT[float], EXACT[str]: arrow.large_string(), EXACT[bytes]: arrow.large_binary()}
 DECIMAL_TEXT_MAX = 38  # a longer one could overflow while Arrow parses it
 LISTS = {int: list[int | None], str: list[str | None]}
 NANOSECONDS = {"s": 10**9, "ms": 10**6, "us": 1000, "ns": 1}
@@ -85,6 +87,18 @@ class ColumnTypes:
             chosen_for, array = self.arrays.pop(name, (None, None))
             arrays[name] = array if chosen_for is values else self._array(name, values, self.types[name])
         return arrow.table(arrays)
+
+    def adopt(self, arrays: Mapping[str, Any]) -> Any:
+        """Return the table that `choose` and `table` would make of the values in these arrays. Raises ValueError."""
+        adopted = {}
+        for name, array in arrays.items():
+            # A type that does not hold the first value is not chosen for all either.
+            self.choose({name: list_values(array.drop_null()[:1]) or [None]})
+            adopted[name] = cast_exactly(array, self.types[name])
+            if adopted[name] is None:
+                self.choose(column := {name: list_values(array)})
+                adopted[name] = self.table(column)[name]
+        return arrow.table(adopted)
 
     def _choices(self, name: str, values: list[Any]) -> Iterator[Any]:
         if name in self.declared:
@@ -134,6 +148,22 @@ def _declared_array(name: str, values: list[Any], declared: ParquetType) -> Any:
     except MISFITS:
         array = array_of(values, arrow.field(name, declared.storage))
     return array.view(declared.written)
+
+
+def cast_exactly(array: Any, kind: Any) -> Any:
+    """Return the array with the type `kind`, or None unless that type holds all its values without a conversion."""
+    with contextlib.suppress(arrow.ArrowInvalid):  # an integer is out of range
+        return array.cast(kind) if _keeps_values(array.type, kind) else None
+    return None
+
+
+def _keeps_values(given: Any, kind: Any) -> bool:
+    types = arrow.types
+    if types.is_list(given) and (types.is_list(kind) or types.is_large_list(kind)):
+        return kind.value_field.nullable and _keeps_values(given.value_type, kind.value_type)
+    if types.is_decimal128(given) and types.is_decimal128(kind):
+        return bool(kind.scale >= given.scale and kind.precision - kind.scale >= given.precision - given.scale)
+    return kind in (given, WIDER.get(given)) or (types.is_integer(given) and types.is_integer(kind))
 
 
 def array_of(values: list[Any], field: Any) -> Any:

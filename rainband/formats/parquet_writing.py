@@ -27,7 +27,10 @@ class ParquetWriter(ColumnTypes):
 
     def file(self, columns: Columns) -> tuple[bytes, bytes]:
         """The schema and the bytes of a file with the chosen types. Raises ValueError if a value does not fit."""
-        table = self.table(columns)
+        return self.write_table(self.table(columns))
+
+    def write_table(self, table: Any) -> tuple[bytes, bytes]:
+        """Return the schema and the bytes of a file with an Arrow table that has the chosen types."""
         stream = arrow.BufferOutputStream()
         parquet.write_table(table, stream, compression=self.compression)
         return bytes(table.schema.serialize()), bytes(stream.getvalue())

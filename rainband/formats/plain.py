@@ -26,6 +26,7 @@ from rainband import Tuple
 from rainband.messaging.columns import columns_at, zones_of
 from rainband.messaging.columns import types_of as types_of
 from rainband.models import ATTRS, DATACLASS, family_of, field_names
+from rainband.topology.table_rows import TableRows
 
 Columns = dict[str, list[Any]]
 """The values of some rows, by field."""
@@ -49,13 +50,17 @@ SCALARS = frozenset((NoneType, bool, int, float, str, bytes, Decimal, UUID, date
 PLAIN = SCALARS | {list, dict}
 
 
-def runs_of(tups: Sequence[Tuple]) -> Iterator[list[Tuple]]:
+def runs_of(tups: Sequence[Tuple]) -> Iterator[Sequence[Tuple]]:
     """The tuples in their order, split wherever their fields change."""
+    if isinstance(tups, TableRows):
+        return iter([tups] if tups else [])
     return (list(run) for _, run in groupby(tups, attrgetter("fields")))
 
 
 def columns_of(tups: Sequence[Tuple]) -> Columns:
     """The values of tuples that have the same fields."""
+    if isinstance(tups, TableRows):
+        return tups.to_columns()
     fields = tups[0].fields
     return dict(zip(fields, columns_at(stored_rows(tups), list(range(len(fields)))), strict=True))
 

@@ -9,6 +9,7 @@ from rainband import Tuple
 from rainband.formats.json_writing import encode_objects, json_lines, json_objects
 from rainband.formats.plain import columns_of, runs_of
 from rainband.state.hash_tables import survives_json
+from rainband.topology.table_rows import TableRows
 from rainband.topology.whole_rows import WHOLE_ROW
 
 ROWS_AT_ONCE: Final = 256  # they stay in the processor's cache
@@ -16,6 +17,8 @@ ROWS_AT_ONCE: Final = 256  # they stay in the processor's cache
 
 def encode_lines(tups: Sequence[Tuple], times: str | None) -> list[bytes]:
     """Return pieces with one line for each tuple, which may be a whole row. Raises ValueError or TypeError."""
+    if isinstance(tups, TableRows):
+        return [json_lines(part.to_columns(), times) for part in tups.split()]
     pieces: list[bytes] = []
     for start in range(0, len(tups), ROWS_AT_ONCE):
         block = list(tups[start : start + ROWS_AT_ONCE])
@@ -23,7 +26,7 @@ def encode_lines(tups: Sequence[Tuple], times: str | None) -> list[bytes]:
         if len(rows) == len(block):
             pieces.append(encode_dicts(rows, times))
         else:
-            pieces += [encode_run(run, times) for run in runs_of(block)]
+            pieces += [encode_run(list(run), times) for run in runs_of(block)]
     return pieces
 
 

@@ -2,8 +2,8 @@
 
     [(1, Decimal("9.50")), (2, None)]   is stored as   zip([1, 2], decode(b'["9.50",null]'))
 
-The pickle names only public parts of Python and msgspec, so every release loads it as the same list. All other values
-stay objects in that pickle, which stores a shared one once, and can load a class that has changed.
+The pickle names only public parts of Python, msgspec and pyarrow, so every release loads it as the same list. All other
+values stay objects in that pickle, which stores a shared one once, and can load a class that has changed.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from collections import defaultdict
 from collections.abc import Hashable
 from datetime import date, datetime, timedelta, timezone
 from decimal import Decimal
-from itertools import accumulate, chain, repeat
+from itertools import accumulate, chain, groupby, repeat
 from operator import attrgetter, getitem, is_, methodcaller, setitem
 from types import GenericAlias
 from typing import Any
@@ -21,6 +21,7 @@ from uuid import UUID
 import msgspec
 
 from rainband.messaging.columns import columns_of, columns_of_dicts, is_native, types_of, zones_of
+from rainband.topology.table_rows import TableRows
 
 VALUES_MIN = 16  # fewer are pickled faster one by one
 ROWS_AT_ONCE = 512  # they stay in the processor's cache
@@ -46,12 +47,26 @@ DECODERS = {
 
 
 def pack_list(inputs: list[Any]) -> object:
-    """An object whose pickle loads as `inputs`."""
+    """An object whose pickle loads as `inputs`, with the rows of each table in its place."""
+    if TableRows in types_of(inputs):
+        runs: list[object] = []
+        for kind, group in groupby(inputs, type):
+            run = list(group)
+            runs += map(_pack_table, run) if kind is TableRows else [pack_list(run)]
+        return Call(list, Call(chain, *runs))
     if len(inputs) < VALUES_MIN:
         return inputs
     packer = ColumnPacker()
     parts = [packer.pack(inputs[at : at + ROWS_AT_ONCE], 0) for at in range(0, len(inputs), ROWS_AT_ONCE)]
     return Call(list, Call(chain, *parts))
+
+
+def _pack_table(rows: TableRows) -> Call:
+    from pyarrow.ipc import open_stream
+
+    table = Call(methodcaller("read_all"), Call(open_stream, rows.serialize()))
+    columns = [Call(methodcaller("to_pylist"), Call(getitem, table, at)) for at in range(rows.table.num_columns)]
+    return Call(zip, Call(repeat, rows.source.number), Call(repeat, rows.source.task), Call(zip, *columns))
 
 
 class ColumnPacker:

@@ -61,7 +61,7 @@ def columns_of_alike(elements: list[Any], fields: Sequence[str]) -> Columns | No
     kinds = set(map(type, elements))
     if len(kinds) != 1:
         return None
-    kind = kinds.pop()
+    kind: Any = kinds.pop()
     if kind is dict:
         values = columns_of_dicts(elements)
         return None if values is None else dict(zip(elements[0], values, strict=True))

@@ -14,7 +14,7 @@ from msgspec import UNSET, UnsetType
 from pyarrow import compute
 
 from rainband import Tuple, UsageError
-from rainband.formats.arrow_columns import array_of
+from rainband.formats.arrow_columns import array_of, cast_exactly
 from rainband.formats.plain import Columns, types_of
 from rainband.sinks.arrow_tables import values_by_field
 from rainband.sinks.files import NAME_BYTES_MAX
@@ -22,6 +22,7 @@ from rainband.sinks.lake.columns import case_clash, id_of, names_by_id, renamed
 from rainband.sinks.lake.table import Change, LakeTable
 from rainband.sinks.refusals import encode_batch
 from rainband.sinks.table_sink import Deletions
+from rainband.topology.table_rows import TableRows, list_values
 
 DELETED = "rainband.deleted"
 UNSET_IN = "rainband.unset."
@@ -83,6 +84,31 @@ def staged_rows(
         return arrow.table(list(arrays.values()), schema=arrow.schema(fields))
 
     return encode_batch(tups, encode)
+
+
+def adopt_table(rows: TableRows, table: LakeTable, fit: Callable[[Columns], Columns]) -> Any:
+    """Return what `staged_rows` would for rows without a key. `fit` prepares the values that need a conversion.
+
+    Raises ValueError if the table needs a change, or if any row may be refused.
+    """
+    schema = table.schema_with_ids()
+    required = {field.name for field in schema if not field.nullable}
+    if table.former_names() or not required <= rows.arrays.keys() <= set(schema.names):
+        raise ValueError("the table has other columns")
+    in_folders = table.partition_columns()
+    fields = [field.with_nullable(True) for field in schema if field.name in rows.arrays]
+    arrays = []
+    for field in fields:
+        name = field.name
+        array = cast_exactly(rows.arrays[name], field.type)
+        if array is None:
+            array = array_of(fit({name: list_values(rows.arrays[name])})[name], field)
+        if name in required and array.null_count:
+            raise ValueError(f"the column '{name}' needs a value")
+        if name in in_folders:
+            _check_partitions(name, array, in_folders[name], table.null_partitions)
+        arrays.append(array)
+    return arrow.table(arrays, schema=arrow.schema(fields))
 
 
 def _check_without_column(name: str, values: list[Any], columns: Iterable[str], is_upsert: bool) -> None:

@@ -17,6 +17,7 @@ from rainband.extras import missing_extra
 from rainband.formats.fields import Fields
 from rainband.sinks.keys import field_names
 from rainband.sinks.table_sink import TableSink
+from rainband.topology.table_rows import taking_tables
 
 if TYPE_CHECKING:
     from rainband.sinks.lake.shaping import Rules
@@ -130,6 +131,7 @@ class LakeSink(TableSink):
     def writes_columns(self) -> bool:
         return type(self).write is LakeSink.write
 
+    @taking_tables
     def write(self, tups: Sequence[Tuple], batch: str) -> None:
         with self._writing() as writer:
             writer.write(tups, batch if isinstance(batch, Batch) else Batch(batch))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 import pyarrow as arrow
@@ -11,10 +12,12 @@ import pyarrow as arrow
 from rainband import Batch, FailTuple, RainbandError, Tuple
 from rainband.formats.plain import Columns
 from rainband.sinks.folders import Folder, find_merged_folder
-from rainband.sinks.lake.rows import change_of, columns_to_stage, staged_rows, with_current_names
+from rainband.sinks.lake.rows import adopt_table, change_of, columns_to_stage, staged_rows, with_current_names
 from rainband.sinks.lake.shaping import Rules, Shaper
 from rainband.sinks.lake.staged import Head, batches_in, file_of, read_staged, stage
 from rainband.sinks.lake.table import CREATED, Change, Conflict, LakeTable
+from rainband.sinks.refusals import VALUE_ERRORS
+from rainband.topology.table_rows import TableRows
 
 LIST_STAGED = "It will be retried. To list or discard those rows, see: rainband staged --help"
 CONFLICTS_MAX = 50  # in a row. Each means that another writer has got ahead
@@ -48,22 +51,32 @@ class LakeWriter:
                 self.on_loss()
             self.skipped = batch
             return
-        columns = columns_to_stage(tups, rules.key, rules.deletions)
-        if self.folder is None:
-            self._create(*self.shaper.first_schema(tups, columns))
-            self.folder = self.table.folder()
-        try:
-            rows = self._staged_rows(tups, columns)
-        except FailTuple:
-            schema = self.table.schema()
-            if not self.table.load() or self.table.schema() == schema:  # or else a user has just widened a column
-                raise
-            rows = self._staged_rows(tups, columns)
+        rows = self._convert(tups)
+        assert self.folder is not None
         stage(self.folder, batch, rows, Head(previous, [*rules.key], truncates, self.table.identity()))
         self.last[batch.writer] = batch
         self.staged_bytes += rows.nbytes
         if self.staged_bytes >= rules.commit_bytes:
             self.publish()
+
+    def _convert(self, tups: Sequence[Tuple]) -> Any:
+        """Return the rows to stage. The first ones create the table."""
+        rules = self.rules
+        if isinstance(tups, TableRows) and self.folder is not None and not rules.deletions.delete_if:
+            fit = partial(self.shaper.fitted, schema=self.table.schema_with_ids(), misfits=())
+            with suppress(*VALUE_ERRORS):  # the table is changed below, or the refused rows are found
+                return adopt_table(tups, self.table, fit)
+        columns = columns_to_stage(tups, rules.key, rules.deletions)
+        if self.folder is None:
+            self._create(*self.shaper.first_schema(tups, columns))
+            self.folder = self.table.folder()
+        try:
+            return self._staged_rows(tups, columns)
+        except FailTuple:
+            schema = self.table.schema()
+            if not self.table.load() or self.table.schema() == schema:  # or else a user has just widened a column
+                raise
+            return self._staged_rows(tups, columns)
 
     def _staged_rows(self, tups: Sequence[Tuple], whole: Columns) -> Any:
         rules, shaper = self.rules, self.shaper

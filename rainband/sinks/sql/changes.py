@@ -15,6 +15,7 @@ from rainband.messaging.columns import columns_at
 from rainband.sinks.keys import key_json
 from rainband.sinks.sql.columns import Column, Kind
 from rainband.sinks.table_sink import Deletions
+from rainband.topology.table_rows import TableRows, list_values
 
 Row = tuple[Any, ...]
 LIMITS = ("precision", "scale", "unsigned")  # the attributes of a type that decide which numbers fit
@@ -23,8 +24,14 @@ LIMITS = ("precision", "scale", "unsigned")  # the attributes of a type that dec
 class Change:
     """Rows to store or keys to delete: the fields `names` of `rows`, by column. To delete no keys is to delete all."""
 
-    def __init__(self, fields: Sequence[str], rows: list[Row], names: Sequence[str], *, deletes: bool = False) -> None:
-        self.columns: Columns = dict(zip(names, columns_at(rows, list(map(fields.index, names))), strict=True))
+    def __init__(
+        self, fields: Sequence[str], rows: list[Row] | TableRows, names: Sequence[str], *, deletes: bool = False
+    ) -> None:
+        if isinstance(rows, TableRows):
+            columns = [list_values(rows.arrays[name]) for name in names]
+        else:
+            columns = columns_at(rows, list(map(fields.index, names)))
+        self.columns: Columns = dict(zip(names, columns, strict=True))
         self.types = {name: types_of(values) for name, values in self.columns.items()}
         self.deletes = deletes
         self.truncates = deletes and not rows
@@ -45,6 +52,8 @@ def changes_of(
     tups: Sequence[Tuple], key: Sequence[str], delete_if: Mapping[str, object], truncate_if: Mapping[str, object]
 ) -> list[Change]:
     """The changes in the order in which to make them."""
+    if isinstance(tups, TableRows) and not (key or delete_if or truncate_if):
+        return [Change(tups.source.fields, tups, tups.source.fields)]
     changes: list[Change] = []
     if truncate_if:
         truncates, tups = Deletions(delete_if, truncate_if).after_truncation(tups)

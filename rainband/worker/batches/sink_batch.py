@@ -26,9 +26,12 @@ from __future__ import annotations
 
 import sys
 from collections import deque
+from collections.abc import Sequence
 from typing import Any, Final
 
 from rainband.checkpoints.files import SINK, encode_record
+from rainband.state.inputs import inputs_of
+from rainband.topology.table_rows import TableRows, join_tables
 from rainband.topology.tuples import Tuple
 from rainband.worker.batches.gathering import Gathering, weight_of
 
@@ -42,7 +45,7 @@ class SinkBatch:
     def __init__(self, number: int, name: str, tups: list[Tuple], made_at: float, weight: int | None = None) -> None:
         self.number = number
         self.name = name
-        self.tups = tups
+        self.tups: Sequence[Tuple] = tups
         self.made_at = made_at
         self.weight = weight_of(tups) if weight is None else weight
         self.record = b""  # in a checkpoint. Encoded once, because a slow sink has the same batch in many checkpoints
@@ -59,7 +62,12 @@ class SinkBatch:
         return len(self.tups) if self.whole is None else self.whole.count
 
     def all_tuples(self) -> list[Tuple]:
-        return self.tups if self.whole is None else self.whole.all_tuples()
+        return list(self.tups) if self.whole is None else self.whole.all_tuples()
+
+    def to_save(self) -> list[Any]:
+        if isinstance(self.tups, TableRows):
+            return [self.tups]
+        return inputs_of(list(self.tups) if self.is_saved else self.all_tuples())
 
     def encode(self, task: int, inputs: list[Any]) -> None:
         self.record = encode_record((task, SINK, [(self.number, self.name, inputs)]))
@@ -69,7 +77,9 @@ def batch_of(rows: Gathering, number: int, name: str, made_at: float) -> SinkBat
     """A batch that no snapshot has yet."""
     batch = SinkBatch(number, name, rows.to_write(), made_at, rows.weight)
     batch.is_saved, batch.read_times = False, rows.read_times
-    if len(batch.tups) < rows.count:
+    if rows.table_rows > 0:
+        batch.tups = join_tables(batch.tups)
+    elif len(batch.tups) < rows.count:
         batch.whole = rows
     return batch
 

@@ -30,7 +30,7 @@ There is one `BoltTask`, without subclasses. `factory.py` gives it a processor, 
 
 A new feature is a part, never a subclass. Parts on the path of each tuple are compiled, concrete classes, so reading
 their fields is only a pointer load. `adding.py` and `merging.py` pre-aggregate without a call per row.
-`late_replays.py` keeps a replay from using up a dead letter that is late.
+`late_replays.py` keeps a replay from using up a dead letter that is late. `table_outlet.py` lets a query emit a table.
 
 A `ManualBolt` in a stateful topology may hold tuples across calls. They stay in flight until its ack, so checkpoints
 save them. Its acks are part of the call's transaction.

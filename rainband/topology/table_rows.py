@@ -1,0 +1,146 @@
+"""Rows that go from a query to a sink as an Arrow table, and become tuples only if something asks for tuples. Pure.
+
+    in the sink's inbox    one tuple, whose first value is a `TableRows`. It never leaves its worker
+    in `write`             a `TableRows` as `tups`, if the whole batch came as tables
+    in a checkpoint        a pickle that loads as ordinary rows: see `state/packed_lists.py`
+
+So a restore, a deploy and a dead letter never meet a table. Each row counts as one tuple in limits and statistics.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from datetime import UTC, datetime
+from functools import cached_property
+from typing import Any, Protocol, TypeVar
+
+from rainband.topology.tuples import Source, Tuple, make_tuple
+
+Write = TypeVar("Write")
+
+ROWS_AT_ONCE = 1024  # their values stay in the processor's cache
+EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+
+
+class TableRows(Sequence[Tuple]):
+    """The tuples of `source` whose values are in `table`. If its stream is timed, the last column has their times.
+
+    A task knows refused rows by their identity. So each row has one tuple, also in a slice, which begins at row `start`
+    of the `whole`.
+    """
+
+    def __init__(self, table: Any, source: Source, whole: TableRows | None = None, start: int = 0) -> None:
+        self.table = table
+        self.source = source
+        self._whole = whole
+        self._start = start
+        self._count: int = table.num_rows
+        self._tuples: dict[int, Tuple] = {}  # those that were asked for, by row
+
+    def __len__(self) -> int:
+        return self._count
+
+    def __getitem__(self, at: Any) -> Any:
+        rows = range(self._count)[at]
+        if isinstance(rows, int):
+            return next(iter(self[rows : rows + 1]))
+        if rows.step != 1:
+            return list(self)[at]
+        table = self.table.slice(rows.start, len(rows))
+        return TableRows(table, self.source, self._whole or self, self._start + rows.start)
+
+    def __iter__(self) -> Iterator[Tuple]:
+        tuples = self._tuples if self._whole is None else self._whole._tuples
+        rows = range(self._start, self._start + self._count)
+        if not all(map(tuples.__contains__, rows)):
+            for row, values in zip(rows, zip(*map(list_values, self.table.columns), strict=True), strict=True):
+                tuples.setdefault(row, make_tuple(values, self.source, None))
+        return map(tuples.__getitem__, rows)
+
+    @cached_property
+    def arrays(self) -> dict[str, Any]:
+        """The Arrow array of each field."""
+        return dict(zip(self.source.fields, self.table.columns, strict=False))
+
+    def to_columns(self) -> dict[str, list[Any]]:
+        """Return the values of each field, as its tuples would have them."""
+        return {name: list_values(array) for name, array in self.arrays.items()}
+
+    def split(self) -> Iterator[TableRows]:
+        """Yield slices that are small enough to be converted quickly."""
+        return (self[start : start + ROWS_AT_ONCE] for start in range(0, self._count, ROWS_AT_ONCE))
+
+    def group_by(self, fields: Sequence[str]) -> list[Any]:
+        """Return the row numbers for each combination of values. Raises NotImplementedError for a field with lists."""
+        import numpy
+
+        if not fields:
+            return [numpy.arange(self._count)]
+        groups = numpy.zeros(self._count, numpy.int64)
+        for name in fields:
+            encoded = self.arrays[name].combine_chunks().dictionary_encode(null_encoding="encode")
+            pairs = groups * len(encoded.dictionary) + encoded.indices.to_numpy()
+            groups = numpy.unique(pairs, return_inverse=True)[1]  # which keeps the numbers small
+        return list(numpy.split(numpy.argsort(groups, kind="stable"), numpy.cumsum(numpy.bincount(groups))[:-1]))
+
+    def serialize(self) -> bytes:
+        """Return the table in Arrow's streaming format. A pickle of a slice would contain the whole table."""
+        import pyarrow
+
+        stream = pyarrow.BufferOutputStream()
+        with pyarrow.ipc.new_stream(stream, self.table.schema) as writer:
+            writer.write_table(self.table)
+        data: bytes = stream.getvalue().to_pybytes()
+        return data
+
+
+class TableOutlet(Protocol):
+    """The way from a query's current call to a sink that takes tables. With `is_timed`, rows need their times."""
+
+    is_timed: bool
+
+    def follows_table(self) -> bool:
+        """Return whether the sink's next batch already has a table."""
+
+    def emit(self, table: Any) -> None:
+        """Emit the rows of an Arrow table, as part of the call's transaction."""
+
+
+def taking_tables(write: Write) -> Write:
+    """Mark the `write` of a built-in sink as one whose `tups` may be a `TableRows`, unless the sink has a key."""
+    vars(write)["takes_tables"] = True
+    return write
+
+
+def list_values(array: Any) -> list[Any]:
+    """Return what `to_pylist` does for a chunked array, but without its microseconds for each time and decimal."""
+    kind = str(array.type)
+    if kind.startswith("timestamp") and array.type.tz:
+        spans = array.to_numpy().view("m8[us]").tolist()
+        return [None if span is None else EPOCH + span for span in spans]
+    is_slow = kind.startswith(("date", "timestamp", "decimal"))
+    values: list[Any] = array.to_numpy().tolist() if is_slow else array.to_pylist()
+    return values
+
+
+def find_table(tup: Tuple) -> TableRows | None:
+    """Return the rows that a tuple in a sink's input stands for, or None for an ordinary tuple."""
+    values = tup._values
+    return values[0] if values and type(values[0]) is TableRows else None
+
+
+def expand_tables(tups: Sequence[Tuple]) -> list[Tuple]:
+    """Return the tuples, with the rows of each table in its place."""
+    return [row for tup in tups for row in find_table(tup) or (tup,)]
+
+
+def join_tables(tups: Sequence[Tuple]) -> Sequence[Tuple]:
+    """Return one `TableRows` if all tuples stand for tables of one stream with the same types, and otherwise rows."""
+    import pyarrow
+
+    parts = [rows for rows in map(find_table, tups) if rows is not None]
+    first = parts[0]
+    are_alike = all(rows.source.number == first.source.number for rows in parts)
+    if len(parts) < len(tups) or not are_alike or any(rows.table.schema != first.table.schema for rows in parts):
+        return expand_tables(tups)
+    return TableRows(pyarrow.concat_tables([rows.table for rows in parts]), first.source)
