@@ -317,9 +317,9 @@ def by_deploy(*options):
 
 
 ALL = "every confirmed row is written"
-LOCAL = "rows may be dropped, but not those of a user's spout, RabbitMQ, Kafka or PostgreSQL"
+LOCAL = "rows may be dropped, but not those of RabbitMQ, Kafka or PostgreSQL"
 COUNT = "rows may be dropped, but not those of Kafka or PostgreSQL"
-SPARED = {ALL: set(SOURCES), LOCAL: {"own", "rabbit", "kafka", "postgres"}, COUNT: {"kafka", "postgres"}}
+SPARED = {ALL: set(SOURCES), LOCAL: {"rabbit", "kafka", "postgres"}, COUNT: {"kafka", "postgres"}}
 
 
 class Ending(NamedTuple):
@@ -416,7 +416,6 @@ class Hung(Step):
             time.sleep(1000)
 
 Step = Hung
-Own.reads_from = lambda self: {"system": "webhook"}  # so that it is acked at the checkpoint
 """
 
 

@@ -214,7 +214,7 @@ class ForgettingLoad(StatefulLoad):
         self.consumers = {}
         delivery = "at-least-once" if self.writes_early else "exactly-once"
         config = self.draw_config() | {"topology.message.timeout.secs": TIMEOUT_S, "topology.sink.delivery": delivery}
-        del config["topology.spout.ack"]  # it may be "processed"
+        del config["topology.spout.ack"]  # any explicit value turns late acks off
         builder = TopologyBuilder(self.name, config)
         replays = options.forgets == OFFSETS
         self.made["source"] = TopicSpout(Topic(replays, ends=replays and rng.random() < 0.3), outputs=FIELDS)

@@ -206,14 +206,21 @@ def test_with_an_older_nimbus_commits_come_at_the_checkpoint_and_their_rows_are_
     assert (WORLD.committed, count_stated(caplog)) == (40, 40)
 
 
-@pytest.mark.parametrize("config", [{}, {"topology.spout.ack": "saved"}, {"topology.spout.ack": "processed"}])
-def test_a_local_run_acks_only_written_rows_and_so_drops_none(cluster, caplog, config):
-    running = cluster.submit(build_local(**config))
+def test_a_local_run_acks_only_written_rows_and_so_drops_none(cluster, caplog):
+    running = cluster.submit(build_local())
     cluster.advance(4)
     WORLD.down_from = 40
     trickle(cluster, 4)
     running.kill(wait_s=0)
     assert (WORLD.acked, count_stated(caplog)) == (list(range(40)), 0)
+
+
+def test_a_local_run_obeys_an_explicit_ack_setting(cluster, caplog):
+    WORLD.down_from = 0
+    running = cluster.submit(build_local(**{"topology.spout.ack": "saved"}))
+    cluster.advance(4)
+    running.kill(wait_s=0)
+    assert (len(WORLD.acked), count_stated(caplog)) == (40, 40)
 
 
 def test_a_row_that_a_manual_bolt_holds_is_acked_and_counted(cluster, caplog):
