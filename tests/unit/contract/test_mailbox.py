@@ -107,6 +107,26 @@ def test_beside_state_each_row_counts_once(kills):
     assert TOTALS[-1] == sum(range(ROWS))
 
 
+def test_with_state_the_pending_limit_counts_the_batches_of_a_mailbox_and_not_its_rows():
+    class Filled(ReliableSpout):
+        outputs = ("n",)
+
+        def open(self, context):
+            mailbox = context.mailbox(ROWS)
+            for n in range(ROWS):
+                mailbox.emit([n], message_id=n)
+
+        def next_tuple(self):
+            pass
+
+    config = {"topology.max.spout.pending": 10, "topology.checkpoint.interval.secs": 60}
+    with LocalCluster(virtual_clock=True, raise_errors=True) as cluster:
+        cluster.submit(chain(Filled(), Total(), config=config))
+        TOTALS.clear()
+        cluster.advance(2)
+    assert len(TOTALS) == ROWS
+
+
 def test_unread_tuples_hold_back_an_untracked_spout():
     class Stuck(MailboxBolt):
         max_in_flight = 10
