@@ -19,7 +19,7 @@ from msgspec import structs
 
 from rainband.metrics.terms import USUAL_TERMS, ComponentTerms, SourceTerms, Terms
 from rainband.records.health import Hint, see
-from rainband.records.heartbeats import HELD_ROWS
+from rainband.records.heartbeats import ADAPTIVE_PENDING, CREDIT, HELD_ROWS, LATE_ACKS, MAX_PENDING
 from rainband.records.placement import TopologyStatus
 from rainband.records.statistics import (
     Cause,
@@ -56,6 +56,12 @@ WAITING_SPOUTS = 0.3  # of a worker's time. They get about half of it while othe
 SLOWER_BOLT = 1.5  # a bolt that is this many times as busy as those spouts is the bottleneck instead
 SLOW_ROW_S = 0.001  # in next_tuple: a spout that needs less for a row does not wait
 UNDIVIDED = "Its grouping or topology.max.task.parallelism rules out more tasks. Change that, or make it faster."
+LIMIT_CURES = {
+    MAX_PENDING: "If its calls are slow, raise topology.max.spout.pending.",
+    ADAPTIVE_PENDING: "If its calls are slow, raise topology.message.timeout.secs, which bounds its pending rows.",
+    CREDIT: "If the network between its workers is slow, raise topology.executor.receive.buffer.size.",
+    LATE_ACKS: "It continues when its oldest rows are finished, because their acks wait for that.",
+}
 
 
 def diagnose(statistics: Statistics, has_budget: bool = False, terms: Terms = USUAL_TERMS) -> Diagnosis:
@@ -436,7 +442,7 @@ def _pending_limit(statistics: Statistics, spout: ComponentStatistics) -> Diagno
     queued = max(statistics.components.values(), key=lambda component: component.queued)
     if queued.queued:
         text = f"{text[:-1]}; {queued.queued:,} tuples are queued at `{queued.component}`."
-    cure = _full_machine(statistics.worker_loads) or "If its calls are slow, raise topology.max.spout.pending."
+    cure = _full_machine(statistics.worker_loads) or LIMIT_CURES.get(spout.read_limit, LIMIT_CURES[MAX_PENDING])
     return Diagnosis(Cause.PENDING_LIMIT, text, cure, spout.component)
 
 

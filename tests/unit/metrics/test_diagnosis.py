@@ -259,6 +259,21 @@ def test_a_topology_without_slots_says_how_many_it_needs() -> None:
     assert (found.cause, found.text) == (Cause.MISSING_WORKERS, "Waiting for 1 more slot.")
 
 
+@pytest.mark.parametrize(
+    ("limit", "words"),
+    [
+        ("max_pending", "topology.max.spout.pending"),
+        ("", "topology.max.spout.pending"),  # from an older worker
+        ("adaptive_pending", "topology.message.timeout.secs"),
+        ("credit", "topology.executor.receive.buffer.size"),
+        ("late_acks", "oldest rows are finished"),
+    ],
+)
+def test_the_cure_for_a_waiting_spout_fits_the_limit_that_it_has_hit(limit, words):
+    components = {"rows": ComponentStatistics("rows", kind="spout", blocked=1.0, read_limit=limit)}
+    assert words in diagnose(Statistics("t", window_s=5.0, components=components, pending=512)).cure
+
+
 def test_what_is_not_at_work_has_no_bottleneck() -> None:
     rows = {"rows": ComponentStatistics("rows", kind="spout", blocked=1.0)}
     cases = {
