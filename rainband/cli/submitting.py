@@ -308,7 +308,8 @@ class Deploy:
                 point_to_rollback(running, self.output.warn)
             return 0
         if not failure:
-            failure, blamed = watch(running, options.verify_s, before and collect_shares(before, renamed))
+            shares_before = {} if before is None else collect_shares(before, renamed)
+            failure, blamed = watch(running, options.verify_s, shares_before)
         if failure:
             has_dropped = bool(self.adjustments.drop_state) or self.adjustments.skip_unloadable
             problem, fields = roll_back(running, failure, old_plan, renamed, has_dropped)

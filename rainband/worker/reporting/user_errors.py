@@ -89,7 +89,7 @@ class UserErrors:
             self._raise(task, error, tup)
         if isinstance(error, FailTuple):
             return
-        if is_last:
+        if is_last and task in self.tasks:
             self.tasks[task].letters.raised_cause = cause_of(error)
         component = self.plan.component_of.get(task, "")
         if is_first or not self.reports.note_retry(component, error, self.run_queue.now, self.clock.wall()):
