@@ -226,12 +226,11 @@ class Laws:
         is_rescaled = old.is_rescaling and old.row.successor.row.topology_id in self.rescaled
         if old.row.status is not TopologyStatus.KILLED and not is_rescaled:
             self.wrong("A7", f"{topology_id} is removed although it is {old.row.status}")
+        self._in_time(old, "is removed")
         asked = [operation.request for operation in self.world.client.history.get(old.name, ())]
         has_wait = any(isinstance(request, Kill) and request.wait_s is not None for request in asked)
         if self.world.options.forgets and not has_wait and topology_id not in self.followed.values():
-            self.world.submitted_topologies[topology_id].oracle.check_kill()  # pending rows may be unconfirmed
-        else:
-            self._in_time(old, "is removed")
+            self.world.submitted_topologies[topology_id].oracle.check_kill()
 
     def _in_time(self, old: TopologyEntry, what: str) -> None:
         topology_id = old.topology_id
@@ -240,7 +239,8 @@ class Laws:
             self.wrong("A7", f"{topology_id} {what} although nobody asked for it")
         elif self.world.time + self.spent_s < due - self.fast_s[topology_id] - EARLY_S:
             pending = self.world.pending(topology_id, old.slots)
-            if pending:
+            # In the outages of forgetting.py, a savepoint takes pending rows along. F4 judges its kills.
+            if pending and not self.world.options.forgets:
                 self.wrong("A7", f"{topology_id} {what} {due - self.world.time:.2f} s early, with {pending} pending")
 
     # In between
