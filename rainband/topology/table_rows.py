@@ -1,7 +1,7 @@
 """Rows that go from a query to a sink as an Arrow table, and become tuples only if something asks for tuples. Pure.
 
     in the sink's inbox    one tuple, whose first value is a `TableRows`. It never leaves its worker
-    in `write`             a `TableRows` as `tups`, if the whole batch came as tables
+    in `write`             a `TableRows` as `tups`, if nearly all of the batch came as tables
     in a checkpoint        a pickle that loads as ordinary rows: see `state/packed_lists.py`
 
 So a restore, a deploy and a dead letter never meet a table. Each row counts as one tuple in limits and statistics.
@@ -10,8 +10,10 @@ So a restore, a deploy and a dead letter never meet a table. Each row counts as 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
 from functools import cached_property
+from itertools import groupby
 from typing import Any, Protocol, TypeVar
 
 from rainband.topology.tuples import Source, Tuple, make_tuple
@@ -19,6 +21,7 @@ from rainband.topology.tuples import Source, Tuple, make_tuple
 Write = TypeVar("Write")
 
 ROWS_AT_ONCE = 1024  # their values stay in the processor's cache
+TUPLE_SHARE_MAX = 0.1  # with more tuples beside its tables, a batch is cheaper to write as tuples
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
@@ -99,9 +102,6 @@ class TableOutlet(Protocol):
 
     is_timed: bool
 
-    def follows_table(self) -> bool:
-        """Return whether the sink's next batch already has a table."""
-
     def emit(self, table: Any) -> None:
         """Emit the rows of an Arrow table, as part of the call's transaction."""
 
@@ -135,12 +135,33 @@ def expand_tables(tups: Sequence[Tuple]) -> list[Tuple]:
 
 
 def join_tables(tups: Sequence[Tuple]) -> Sequence[Tuple]:
-    """Return one `TableRows` if all tuples stand for tables of one stream with the same types, and otherwise rows."""
+    """Return the rows of a batch that has tables: as one `TableRows` if that changes no value, or else as tuples."""
     import pyarrow
 
     parts = [rows for rows in map(find_table, tups) if rows is not None]
-    first = parts[0]
-    are_alike = all(rows.source.number == first.source.number for rows in parts)
-    if len(parts) < len(tups) or not are_alike or any(rows.table.schema != first.table.schema for rows in parts):
-        return expand_tables(tups)
-    return TableRows(pyarrow.concat_tables([rows.table for rows in parts]), first.source)
+    source, schema = parts[0].source, parts[0].table.schema
+    has_few_tuples = len(tups) - len(parts) <= TUPLE_SHARE_MAX * sum(map(len, parts))
+    if has_few_tuples and all(tup._source.number == source.number for tup in tups):
+        with suppress(pyarrow.ArrowException, ValueError, TypeError, OverflowError):
+            return TableRows(pyarrow.concat_tables(list(_make_tables(tups, schema))), source)
+    return expand_tables(tups)
+
+
+def _make_tables(tups: Sequence[Tuple], schema: Any) -> Iterator[Any]:
+    """Yield each table, and one for each run of ordinary tuples. Raises ValueError if that would change a value."""
+    import pyarrow
+
+    for rows, run in groupby(tups, find_table):
+        if rows is not None:
+            yield rows.table
+            continue
+        columns = list(zip(*[tup._values for tup in run], strict=True))
+        table = pyarrow.table(columns, schema=schema)
+        if list(map(_describe, columns)) != [_describe(list_values(array)) for array in table.columns]:
+            raise ValueError("the tuples are from before a deploy, or have other types")
+        yield table
+
+
+def _describe(values: Sequence[Any]) -> list[tuple[type, str]]:
+    """Equal values may be written differently, such as 1 and 1.0, or 1.5 and 1.50."""
+    return [(type(value), str(value)) for value in values]

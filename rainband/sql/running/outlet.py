@@ -26,9 +26,8 @@ FIRST_DAY, LAST_DAY = -719_161, 2_932_895  # since 1970. Just inside the years o
 EXACT_FLOAT = 2**53
 
 
-def is_worth_a_table(rows: int, outlet: TableOutlet) -> bool:
-    """A few rows are too if they follow a table, because they would turn the sink's whole batch into tuples."""
-    return rows >= (1 if outlet.follows_table() else ROWS_MIN)
+def is_worth_a_table(rows: int) -> bool:
+    return rows >= ROWS_MIN
 
 
 def as_table_or_rows(relation: Any) -> Arrow | Rows:
@@ -45,7 +44,7 @@ def _is_plain(kind: Any) -> bool:
 def emit_table(result: Arrow, time: float, outlet: TableOutlet) -> bool:
     """Emit a result whose last column has its event times, `time` by default. Returns False if it must go as rows."""
     *columns, micros = result.columns
-    if not is_worth_a_table(len(result), outlet) or not all(map(_fits_python, columns)):
+    if not is_worth_a_table(len(result)) or not all(map(_fits_python, columns)):
         return False
     table = result.remove_column(len(columns))
     if outlet.is_timed:

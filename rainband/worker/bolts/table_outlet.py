@@ -27,16 +27,11 @@ class SinkOutlet:
         self.target = target
         self.sink = sink
         self.is_timed = out.timed
-        self.has_emitted = False
-
-    def follows_table(self) -> bool:
-        return self.has_emitted or self.sink.queued_table_rows > 0 or self.sink.gathered.table_rows > 0
 
     def emit(self, table: Any) -> None:
         rows = TableRows(table, self.out.source)
         self.emitter.hold(self.out, (rows, self.emitter.call.time), [(self.target, True)])
         self.emitter.notes.append(partial(self._count, len(rows)))
-        self.has_emitted = True
 
     def _count(self, rows: int) -> None:
         """Count a delivered table as its rows, also against the room in the sink's inbox."""

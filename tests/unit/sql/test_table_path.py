@@ -16,8 +16,8 @@ from rainband.sinks import FileSink
 from rainband.sql import Query
 from rainband.sql.running import outlet
 from rainband.state.packed_lists import pack_list
-from rainband.topology.table_rows import TableRows, taking_tables
-from rainband.topology.tuples import Source
+from rainband.topology.table_rows import TableRows, join_tables, taking_tables
+from rainband.topology.tuples import Source, Tuple
 from rainband.worker.bolts import sinks
 
 VALUES = {
@@ -68,6 +68,18 @@ def test_a_checkpoint_has_ordinary_rows_and_only_those_of_a_slice():
     assert pickle.loads(data) == [(5, 3, (-1, "jam")), (5, 3, (7, "tea")), (5, 3, (8, "tea")), b"packed"]
     assert b"rainband" not in data
     assert len(data) < 2000
+
+
+@pytest.mark.parametrize(
+    ("values", "count", "is_table"),
+    [((-1, None), 1, True), ((-1, None), 3, False), ((-1.0, "jam"), 1, False), (("x", "jam"), 1, False)],
+)
+def test_a_few_tuples_join_the_tables_of_their_batch_unless_they_would_change(values, count, is_table):
+    first, last = [Tuple((make_rows(10), 0.0), SOURCE) for _ in range(2)]
+    batch = join_tables([first, *[Tuple(values, SOURCE)] * count, last])
+    rows = [(number, "tea") for number in range(10)]
+    assert isinstance(batch, TableRows) == is_table
+    assert repr([tup.values for tup in batch]) == repr([*rows, *[values] * count, *rows])
 
 
 def read_output(sink, out):
