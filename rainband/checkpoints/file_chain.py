@@ -74,13 +74,29 @@ class Mirror:
             yield record
 
 
-def collecting(records: Records, found: list[bytes]) -> Iterator[None]:
-    """Add the records to `found`, and pass on only the pauses between them."""
-    for record in records:
-        if record is None:
-            yield None
-        else:
-            found.append(record)
+class OtherRecords:
+    """The records that only the newest file needs. They may be large, so just the `first` ones stay in memory."""
+
+    def __init__(self, records: Records) -> None:
+        self.rest = iter(records)
+        self.first: list[bytes] = []
+        self.size = 0
+
+    def read_first(self) -> Iterator[None]:
+        """Read them until they end or reach TRICKLE_BYTES, and pass on only the pauses between them."""
+        while self.size < TRICKLE_BYTES and (record := next(self.rest, b"")) != b"":
+            if record is None:
+                yield None
+            else:
+                self.first.append(record)
+                self.size += len(record)
+
+    def read_all(self) -> Iterator[bytes | None]:
+        yield from self.read_first()
+        yield from self.first
+        for record in self.rest:
+            self.size += len(record or b"")
+            yield record
 
 
 def unmerged(sizes: list[int], small_bytes: int) -> int:
@@ -212,17 +228,18 @@ class FileChain:
         if not self.names:
             self.small, self.missed, self.last_others = [], [], None
             self.mirror = Mirror() if self._is_worth_mirroring() else None
-        changes, other_records, others = iter(snapshot.changed_records()), iter(snapshot.other_records()), list[bytes]()
+        changes = iter(snapshot.changed_records())
+        others = OtherRecords(snapshot.other_records())
         first_change = next(filter(None, changes), None)
         if first_change is None:
-            yield from collecting(other_records, others)
-            if others == self.last_others:
+            yield from others.read_first()
+            if others.first == self.last_others:
                 return
         else:
             changes = chain([first_change], changes)
         missed_bytes = sum(map(len, self.missed))
-        added = yield from self._write(changes, chain(collecting(other_records, others), others))
-        size, others_bytes = added.size - missed_bytes, sum(map(len, others))
+        added = yield from self._write(changes, others.read_all())
+        size, others_bytes = added.size - missed_bytes, others.size
         if self.names:
             self.bytes_since, self.small = self.bytes_since + size, added.small
             self.bytes_lasting += size - others_bytes if added.small else size
@@ -233,7 +250,7 @@ class FileChain:
             self.bytes_counted = self.turns = self.bytes_since = self.bytes_lasting = 0
         self.names = self.names[: len(self.names) - added.replaces] + added.pieces
         self.newest_pieces, self.missed, self.may_mirror = len(added.pieces), [], True
-        self.last_others = others if others_bytes < TRICKLE_BYTES else None
+        self.last_others = others.first if others_bytes < TRICKLE_BYTES else None
 
     def _is_worth_mirroring(self) -> bool:
         is_quiet = self.bytes_since <= QUIET_SHARE * self.bytes_whole * self.turns

@@ -1,5 +1,7 @@
 """A ManualBolt in a stateful topology: saved tuples, retries and timeouts, and calls as transactions."""
 
+from functools import partial
+
 import pytest
 
 from rainband import (
@@ -404,6 +406,24 @@ def test_the_size_of_held_tuples_is_estimated_and_given_back(make_value, size):
     for held in list(tuples.unfinished):
         tuples.finish(held)
     assert tuples.bytes == 0
+
+
+class Recalls(Patient):
+    def execute(self, tup):
+        Outside.batches.setdefault("given", []).append(tup["n"])
+        super().execute(tup)
+
+
+def test_large_held_tuples_come_back_in_order_from_files_that_have_left_the_memory(cluster, monkeypatch):
+    monkeypatch.setattr("rainband.local.spilled_files.MEMORY_BYTES", 0)
+    topology = chain(Recalls(), end=30, spout=partial(Partners, is_late=False))
+    cluster.submit(topology)
+    cluster.advance(3)
+    cluster.kill_worker("b0")
+    cluster.advance(3)
+    cluster.submit(topology, replace=True)
+    cluster.advance(3)
+    assert Outside.batches["given"] == 3 * list(range(30))
 
 
 class RaisesAfterItsAcks(Ticking):
