@@ -12,6 +12,7 @@ in a single write, and no crash in between can lose the positions of the spouts 
 pass on in the same row. Before that, supervisors load the new code, and then the savepoint, in a process that needs no
 slot (`load_checks`). `client/deploys.py` has the steps. `error_memory` stores which errors each version has had, and
 `caused_letters` tells which dead letters it has caused.
+`sink_handover` tells the new one which batches are written.
 `preparations` keeps that process, and any spare workers, for as long as the deploy or rebalance lasts.
 
 Task ids are part of frames, files and the names of batches. So a rebalance that changes the tasks is a handover to a

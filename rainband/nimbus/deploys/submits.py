@@ -11,7 +11,7 @@ from rainband.cluster.store import Put
 from rainband.errors import NotUploaded, Refused, TopologyExists
 from rainband.nimbus.checkpointing import lineage
 from rainband.nimbus.checkpointing.savepoints import check_last
-from rainband.nimbus.deploys import admission, versions
+from rainband.nimbus.deploys import admission, sink_handover, versions
 from rainband.nimbus.deploys.bundle_store import BundleStore
 from rainband.nimbus.deploys.early_copies import EarlyCopies
 from rainband.nimbus.deploys.handover import check_can_follow
@@ -178,7 +178,10 @@ class Submits:
         if request.start_from is not None:
             # Rows after the savepoint would be processed twice, so `old` must not have gone on since.
             last = self._topologies.last_checkpoint(old)
+            sinks_wait_s = max(wait_s, sink_handover.SINKS_WAIT_S)
             wait_s = check_last(old, request.savepoint, request.start_from.number, last, wait_s)
+            if sink_handover.are_writing(self._topologies.by_id[old.topology_id].reports, old, request.start_from):
+                wait_s = sinks_wait_s
         elif request.with_state:
             wait_s = 0.0  # what is pending will be read again
         else:
