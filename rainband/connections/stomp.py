@@ -13,29 +13,44 @@ from urllib.parse import unquote
 
 from rainband.connections.addresses import TIMEOUT_S, Server
 
+PORT, TLS_PORT = 61613, 61614
 CLOSE_S = 2
+BROWSER = "browser-"  # how the ID of a subscription begins whose frames are no deliveries
 PREFIX = re.compile("^/(?:queue|topic)/")
 
 
 class StompConnection:
-    """Logs in, and then collects `messages` on stomp.py's thread. Everything raises ConnectionError.
+    """Logs in to the first host that accepts, and then collects `messages` on stomp.py's thread.
 
     The frames of `protocol` are written at the next `flush`. Any ERROR frame makes the connection useless.
+    Everything raises ConnectionError.
     """
 
     def __init__(self, server: Server) -> None:
+        self.server = server
+        self.changed = threading.Condition()
+        self.messages: deque[Any] = deque()
+        self.browsed: dict[str, dict[str, str]] = {}  # the headers of each browser's first frame
+        self.receipts: set[str] = set()  # those that the broker has sent
+        self.receipt_numbers = count()
+        self.greeting: dict[str, str] | None = None
+        failures: list[ConnectionError] = []
+        for host in server.list_hosts(TLS_PORT if server.has_tls else PORT):
+            try:
+                self._log_in(host)
+                return
+            except ConnectionError as error:  # a rejected login says more than a standby that does not listen
+                failures.insert(0 if self.problem else len(failures), error)
+        raise failures[0]
+
+    def _log_in(self, host: tuple[str, int]) -> None:
         from stomp.protocol import Protocol12
 
         from rainband.connections.stomp_transport import HEARTBEAT_S, SILENCE_MAX_S, SocketTransport
 
-        self.server = server
-        self.changed = threading.Condition()
-        self.messages: deque[Any] = deque()
-        self.receipts: set[str] = set()  # those that the broker has sent
-        self.receipt_numbers = count()
-        self.greeting: dict[str, str] | None = None
+        server = self.server
         self.problem = ""
-        self.transport = SocketTransport(server)
+        self.transport = SocketTransport(server, host)
         self.protocol = Protocol12(self.transport, auto_content_length=False)
         self.transport.set_listener("rainband", self)
         try:
@@ -102,6 +117,11 @@ class StompConnection:
             self.changed.notify_all()
 
     def on_message(self, frame: Any) -> None:
+        if (subscription := frame.headers.get("subscription", "")).startswith(BROWSER):
+            with self.changed:
+                self.browsed.setdefault(subscription, frame.headers)
+                self.changed.notify_all()
+            return
         self.messages.append(frame)
         if len(self.messages) == 1:
             with self.changed:

@@ -13,9 +13,11 @@ import threading
 from contextlib import suppress
 
 from stomp.transport import BaseTransport
+from stomp.utils import parse_frame
 
 from rainband.clock import SystemClock
 from rainband.connections.addresses import TIMEOUT_S, Server
+from rainband.connections.stomp_frames import FrameSplitter
 
 CLOCK = SystemClock()
 HEARTBEAT_S = 10
@@ -31,9 +33,10 @@ class SocketTransport(BaseTransport):  # type: ignore[misc]
 
     vhost = None
 
-    def __init__(self, server: Server) -> None:
+    def __init__(self, server: Server, host: tuple[str, int]) -> None:
         super().__init__(auto_decode=False)
         self.server = server
+        self.current_host_and_port = self.host = host
         self.lock = threading.Lock()
         self.writing = threading.Lock()
         self.frames: list[bytes] = []
@@ -41,11 +44,10 @@ class SocketTransport(BaseTransport):  # type: ignore[misc]
         self.expects_heartbeats = False
 
     def attempt_connection(self) -> None:
-        self.current_host_and_port = host, _ = self.server.list_hosts(61614 if self.server.has_tls else 61613)[0]
         tls = self.server.tls_context() if self.server.has_tls else None
-        plain = socket.create_connection(self.current_host_and_port, TIMEOUT_S)
+        plain = socket.create_connection(self.host, TIMEOUT_S)
         plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self.socket = tls.wrap_socket(plain, server_hostname=host) if tls else plain
+        self.socket = tls.wrap_socket(plain, server_hostname=self.host[0]) if tls else plain
         self.socket.setblocking(False)
         self.sent_at = self.received_at = CLOCK.now()
 
@@ -59,6 +61,20 @@ class SocketTransport(BaseTransport):  # type: ignore[misc]
             self._write(b"".join(frames))
 
     def receive(self) -> bytes:
+        """Pass on frames until the connection ends. stomp.py gets no bytes, because it would split them wrongly."""
+        splitter = FrameSplitter()
+        while data := self._read():
+            splitter.add(data)
+            try:
+                while (frame := splitter.take()) is not None:
+                    self.process_frame(parse_frame(frame), frame)
+            except ValueError as error:
+                if self.connected:
+                    self.problem = f"{error}. A text message with NUL and a newline may have been cut short there"
+                break
+        return b""
+
+    def _read(self) -> bytes:
         """Return the next bytes, or none at the end of the connection. It also sends the heartbeats."""
         while True:
             if CLOCK.now() >= self.sent_at + HEARTBEAT_S and self.writing.acquire(blocking=False):

@@ -88,6 +88,7 @@ HELP = {
         "lease_s": "Only limits the pauses between retries. The broker holds a message until the connection ends.",
         "metadata": _metadata("message_id", "headers", "timestamp"),
         "ordered": "Processes the messages with the same `JMSXGroupID` in order.",
+        "exclusive": "Subscribes only once, for a queue that serves only one consumer.",
     },
     "webhook": {
         "metadata": _metadata("headers", "query", "timestamp"),

@@ -32,7 +32,7 @@ class SqsSink(KeyedMessageSink):
 
     `queue`, `region`, `endpoint`, `secret` and `tls` work as in `SqsSpout`. The values of the `key` fields become the
     message group. A FIFO queue needs a key. It gets the rows of each key in order, and drops those that the sink
-    repeats within five minutes.
+    repeats within five minutes, except after a crash with at-least-once delivery.
     """
 
     def __init__(

@@ -23,7 +23,7 @@ class StompSink(MessageSink):
 
     In `queue`, "{name}" is replaced by the value of that field, and the prefix "/topic/" names a topic. `url`, `secret`
     and `tls` work as in `StompSpout`. Messages are JSON objects unless you set `format`. A repeated message has the
-    same header `rainband_id`.
+    same header `rainband_id`, except after a crash with at-least-once delivery.
     """
 
     delivery_guarantee = "each row is sent at least once, and a repeat has the same rainband_id"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from base64 import b64decode
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 from urllib.parse import unquote_plus
@@ -116,9 +117,12 @@ class SqsQueue(LeasedQueue):
 
     def _make_message(self, received: dict[str, Any]) -> Message:
         system = received.get("Attributes", {})
-        attributes = received.get("MessageAttributes", {}).items()
+        typed = received.get("MessageAttributes", {}).items()
+        attributes = {name: value.get("StringValue", value.get("BinaryValue")) for name, value in typed}
+        if self.unwrap and self.needs_metadata:
+            attributes = read_sns_attributes(received["Body"]) | attributes
         metadata = {
-            "attributes": {name: value.get("StringValue", value.get("BinaryValue")) for name, value in attributes},
+            "attributes": attributes,
             "group": system.get("MessageGroupId"),
             "receive_count": int(system.get("ApproximateReceiveCount", 1)),
             "timestamp": int(system.get("SentTimestamp", 0)) / 1000,
@@ -155,6 +159,15 @@ def unwrap_sns(body: bytes) -> bytes:
         raise ValueError("it is not an SNS notification. With raw message delivery, omit unwrap")
     payload: str = notification["Message"]
     return payload.encode()
+
+
+def read_sns_attributes(body: str) -> dict[str, object]:
+    """Return the attributes in an SNS notification, as raw message delivery would. Any other body has none."""
+    try:
+        typed = json.loads(body)["MessageAttributes"].items()
+        return {name: b64decode(item["Value"]) if item["Type"] == "Binary" else item["Value"] for name, item in typed}
+    except (AttributeError, KeyError, RecursionError, TypeError, ValueError):
+        return {}
 
 
 def unwrap_s3(body: bytes) -> list[bytes]:

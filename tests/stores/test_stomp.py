@@ -1,5 +1,6 @@
 """STOMP, against ActiveMQ Classic and Artemis."""
 
+import json
 import signal
 
 import pytest
@@ -7,8 +8,8 @@ from servers import free_port
 from servers.daemon import LOGIN
 from servers.queues import Artemis, Classic
 
-from kit.connectors import check_failing, until
-from kit.queue_contract import QueueContract, collect, write_rows
+from kit.connectors import WAIT_S, check_failing, until
+from kit.queue_contract import QueueContract, collect, wait_until_deleted, write_rows
 from kit.queue_jobs import Record, recorded, recording
 from kit.queues import Stomp, ids_in, numbered, serving_queues
 from kit.reading import keeping, kept
@@ -57,6 +58,65 @@ def test_a_retry_holds_only_grouped_messages(service, local, tmp_path, ordered, 
     until(lambda: running.statistics().failed, running.errors)
     service.send(name, numbered(3, 5))
     until(lambda: sorted(recorded(path)) == expected, lambda: recorded(path))
+
+
+def test_a_restart_on_a_backlog_repeats_nothing_and_keeps_a_group_in_order(service, local, tmp_path):
+    name, path = service.create(), tmp_path / "ids"
+    service.send(name, numbered(0, 150), group="a")
+    running = local.submit(recording(service.spout(name), Record(path, pause_s=0.02), has_state=False))
+    until(lambda: len(recorded(path)) >= 10, running.errors)
+    service.restart()
+    service.send(name, numbered(150, 151), group="a")
+    until(lambda: 150 in recorded(path), running.errors)
+    assert recorded(path) == list(range(151))
+
+
+def test_a_queue_that_serves_one_consumer(service, local, tmp_path):
+    name, path = f"exclusive.{service.create()}", tmp_path / "ids"
+    service.send(name, [json.dumps({"id": number, "text": "x" * 5000}) for number in range(30)])
+    spout = service.spout(name, in_flight=20)
+    running = local.submit(recording(spout, Record(path, pause_s=0.05), has_state=False))
+    if isinstance(service.server, Classic):
+        until(lambda: "pass exclusive=True" in str(running.errors()))
+        running.kill(wait_s=0)
+        running = local.submit(recording(service.spout(name, exclusive=True), Record(path), has_state=False))
+    until(lambda: 29 in recorded(path), running.errors)
+    assert recorded(path) == list(range(30))
+
+
+def test_reading_the_queue_of_a_topic_leaves_the_topic_as_it_is(service, local):
+    if isinstance(service.server, Classic):
+        pytest.skip("it has virtual topics instead")
+    running = local.submit(keeping(service.spout("prices::billing")))
+    write_rows(local, [{"id": 0}], service.sink("/topic/prices"))
+    until(lambda: kept(running) == [(0,)], running.errors)
+    with service.connect() as stomp:
+        stomp.protocol.subscribe("prices", "0", "auto", {"subscription-type": "MULTICAST"}, receipt="subscribed")
+        stomp.flush()
+        stomp.wait(lambda: stomp.receipts, WAIT_S)
+
+
+def test_a_forwarded_ack_header_is_ignored_and_a_message_without_a_body_stays(service, local):
+    name = service.create()
+    with service.connect() as stomp:
+        for body, ack in ("", None), ('{"id": 0}', "7,12345"):
+            headers = {"destination-type": "ANYCAST", "ack": ack}
+            stomp.protocol.send(stomp.destination_of(name), body, headers=headers, receipt=stomp.make_receipt())
+        stomp.flush()
+        stomp.wait(lambda: len(stomp.receipts) == 2, WAIT_S)
+    running = local.submit(keeping(service.spout(name)))
+    until(lambda: kept(running) == [(0,)] and "without a body" in str(running.errors()), running.errors)
+    wait_until_deleted(running)
+    running.kill(wait_s=0)
+    assert collect(service, name, bool) == [""]
+
+
+def test_a_standby_host_is_skipped(service, local):
+    name = service.create()
+    service.send(name, numbered(0, 1))
+    url = service.server.tls_url.replace("stomps", "stomp+ssl").replace("@", f"@127.0.0.1:{free_port()},")
+    running = local.submit(keeping(service.spout(name, url=url, tls={"ca": service.server.cert})))
+    until(lambda: kept(running) == [(0,)], running.errors)
 
 
 def test_a_changed_password_is_read_again(service, tmp_path):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 from collections import deque
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from itertools import islice
 from typing import Any
@@ -24,6 +24,7 @@ PAUSE_MIN_S, PAUSE_MAX_S = 0.05, 5.0
 CLOSE_S = 3.0
 CLOSE_FAILURES_MAX = 3
 DELIVERIES_MIN = 10
+DOUBT_S = 600  # beyond a lease. A message that returns later is taken for a deliberate replay
 
 
 def serializes_groups(task: TopologyContext) -> bool:
@@ -35,10 +36,16 @@ def serializes_groups(task: TopologyContext) -> bool:
 
 
 class Call:
-    """One kind of call to the queue. While it keeps failing, `problem` says why, and its pauses grow."""
+    """One kind of call to the queue. While it keeps failing, `problem` says why, and its pauses grow.
 
-    def __init__(self, function: Callable[..., None], pause_max_s: float) -> None:
+    `on_failure` gets the problem, and whether the attempt before has failed too.
+    """
+
+    def __init__(
+        self, function: Callable[..., None], pause_max_s: float, on_failure: Callable[[str, bool], None]
+    ) -> None:
         self.function = function
+        self.on_failure = on_failure
         self.pause_max_s = pause_max_s
         self.reset()
 
@@ -52,7 +59,9 @@ class Call:
         try:
             self.function(*arguments)
         except Exception as error:
+            is_repeated = bool(self.problem)
             self.problem = (str(error).strip() or repr(error)).splitlines()[0]
+            self.on_failure(self.problem, is_repeated)
             self.pause_s = min(2 * self.pause_s + PAUSE_MIN_S, self.pause_max_s)
             self.retry_at = CLOCK.now() + self.pause_s
             return False
@@ -79,12 +88,14 @@ class Consumer:
         self.is_paused = True  # until the first read, because a topology may start paused
         self.is_empty = False  # whether the last receive returned nothing
         pause_max_s = min(PAUSE_MAX_S, self.first_lease_s / 6)  # so that no lease expires during a pause
-        self.receiving = Call(self._receive, pause_max_s)
-        self.deleting = Call(self._delete, pause_max_s)
-        self.extending = Call(self._extend, pause_max_s)
-        self.releasing = Call(self._release, pause_max_s)
+        self.receiving = Call(self._receive, pause_max_s, self._note_failure)
+        self.deleting = Call(self._delete, pause_max_s, self._note_failure)
+        self.extending = Call(self._extend, pause_max_s, self._note_failure)
+        self.releasing = Call(self._release, pause_max_s, self._note_failure)
         self.backlog: int | None = None
         self.notices: deque[str] = deque(maxlen=2)  # for the spout's thread to report
+        self.problems: deque[str] = deque(maxlen=10)  # likewise, as errors
+        self.doubted_at = 0.0
         self.due: deque[Lease] = deque()
         self.scan_at = 0.0
         self.count_at = 0.0
@@ -157,10 +168,14 @@ class Consumer:
     def _receive(self, limit: int) -> None:
         # Short polls tell sooner that the backlog or the outage has ended.
         wait_s = LONG_POLL_S if self.is_empty and not self.outage_reason() else 1
+        with self.editing() as ledger:
+            self.check_leases(islice(ledger.held.values(), 1))  # before the queue connects again
         messages = self.queue.receive(limit, self.lease_s, wait_s)
         self._check_messages(messages)
         with self.editing() as ledger:
             self.is_empty = not messages
+            if CLOCK.now() > self.doubted_at + self.lease_s + DOUBT_S:
+                ledger.doubtful.clear()
             ledger.add(messages, renew_at=CLOCK.now() + self.first_lease_s / 3)
             if self.is_paused and self.queue.expires:
                 ledger.give_back_unread()
@@ -220,6 +235,9 @@ class Consumer:
             receipts = [lease.message.receipt for lease in leases]
         failed = _checked_receipts("delete", self.queue.delete(list(receipts)))
         with self.editing() as ledger:
+            self.check_leases(leases)
+            if any(lease.is_doubtful for lease in leases):
+                self.doubted_at = CLOCK.now()
             ledger.settle_deletion(leases, receipts, failed)
         if len(failed) == len(receipts):
             raise ConnectionError("the queue did not delete any message of a batch")
@@ -231,7 +249,8 @@ class Consumer:
             receipts = {lease: lease.message.receipt for lease in leases if self.ledger.held.get(lease.key) is lease}
         result = self.queue.extend(list(receipts.values()), self.lease_s) if receipts else None
         failed = _checked_receipts("extend", result)
-        with self.lock:
+        with self.editing():
+            self.check_leases(receipts)
             for _ in leases:
                 self.due.popleft()
             for lease, receipt in receipts.items():
@@ -252,7 +271,38 @@ class Consumer:
             with suppress(Exception):  # it may need a permission of its own
                 self.backlog = self.queue.backlog()
 
-    # On either thread
+    # On any thread
+
+    def check_leases(self, samples: Iterable[Lease]) -> None:
+        """If one of the `samples` is lost, doubt all that are, and give up unread messages. The caller has the lock.
+
+        Another task may have those by now, and may already be further on in their groups.
+        """
+        now = CLOCK.now()
+        if not any(self._is_lost(lease, now) for lease in samples):
+            return
+        ledger = self.ledger
+        ledger.doubt([lease for lease in ledger.held.values() if self._is_lost(lease, now)])
+        unread = ledger.list_unread()
+        if self.queue.expires:
+            if any(lease.message.group and self._is_lost(lease, now) for lease in unread):
+                ledger.give_back_unread()
+        elif all(self._is_lost(lease, now) for lease in unread):
+            ledger.give_back_unread()
+            ledger.unwanted.clear()  # the end of the connection has released them
+
+    def _is_lost(self, lease: Lease, now: float) -> bool:
+        """Whether the queue may deliver this message again."""
+        if self.queue.expires:
+            return now >= lease.renew_at + self.first_lease_s / 2  # a little early, because responses take time
+        return self.queue._is_stale(lease.message.receipt)
+
+    def _note_failure(self, problem: str, is_repeated: bool) -> None:
+        with self.lock:
+            self.ledger.doubt(self.ledger.held.values())
+            self.doubted_at = CLOCK.now()
+        if is_repeated:
+            self.problems.append(problem)
 
     def _hand_back(self) -> None:
         failures = 0

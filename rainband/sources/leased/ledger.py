@@ -2,20 +2,24 @@
 
 from __future__ import annotations
 
-from collections import deque
+from collections import OrderedDict, deque
 from collections.abc import Collection, Iterable, Sequence
-from itertools import takewhile
+from itertools import chain, takewhile
 from typing import Any
 
 from rainband.sources.leased.queue import Message
 
 HELD_BYTES_MAX = 32 << 20
+DOUBTFUL_MAX = 50_000
 
 
 class Lease:
-    """A held message. `open_rows` counts its rows that have not been acked, and the group `blocks` waits for it."""
+    """A held message. `open_rows` counts its rows that have not been acked, and the group `blocks` waits for it.
 
-    __slots__ = ("blocks", "key", "message", "open_rows", "renew_at")
+    It `is_doubtful` if its receipt may no longer delete it, because of an outage.
+    """
+
+    __slots__ = ("blocks", "is_doubtful", "key", "message", "open_rows", "renew_at")
 
     def __init__(self, message: Message, renew_at: float) -> None:
         self.key = message[:2]  # with the body, because a server that has lost its data may use an id again
@@ -23,6 +27,12 @@ class Lease:
         self.renew_at = renew_at
         self.open_rows = 1
         self.blocks = ""
+        self.is_doubtful = False
+
+    @property
+    def fingerprint(self) -> tuple[str, int]:
+        """Like `key`, without keeping the body alive."""
+        return self.message.id, hash(self.message.body)
 
 
 class Ledger:
@@ -30,6 +40,9 @@ class Ledger:
 
     `emitted` has them by number, and `position` is the next number. If it `serializes_groups`, only one message of a
     group is unread or emitted at a time, and the others are `queued` behind it.
+
+    `doubtful` has the fingerprints of processed messages whose deletion may have failed. If one returns, it is only
+    deleted again, because it would otherwise follow the newer messages of its group.
     """
 
     def __init__(self, in_flight: int, batch_max: int, serializes_groups: bool) -> None:
@@ -45,6 +58,7 @@ class Ledger:
         self.emitted: dict[int, Lease] = {}
         self.processed: deque[Lease] = deque()
         self.unwanted: deque[Any] = deque()  # the receipts to release
+        self.doubtful: OrderedDict[tuple[str, int], None] = OrderedDict()
         self.extra_room = 0
         self.redelivered = 0
 
@@ -76,9 +90,15 @@ class Ledger:
             if known is not lease:  # only the newest receipt deletes it
                 known.message = message
                 known.renew_at = renew_at
+                known.is_doubtful = False
                 self.redelivered += 1
                 continue
             self.held_bytes += len(message.body)
+            if self.doubtful and lease.fingerprint in self.doubtful:
+                del self.doubtful[lease.fingerprint]
+                self.processed.append(lease)
+                self.redelivered += 1
+                continue
             if self.serializes_groups and message.group:
                 lease.blocks = message.group
                 if message.group in self.queued:
@@ -116,11 +136,13 @@ class Ledger:
         """Finish all leases before `position`. That includes dead letters and skipped messages, which get no ack."""
         self._finish(list(takewhile(position.__gt__, self.emitted)))
 
+    def list_unread(self) -> list[Lease]:
+        return [*self.unread, *chain.from_iterable(self.queued.values())]
+
     def give_back_unread(self) -> None:
-        unread = list(self.unread)
+        unread = self.list_unread()
         self.unread.clear()
         for waiting in self.queued.values():
-            unread += waiting
             waiting.clear()
         busy = {lease.blocks for lease in self.emitted.values()}
         self.queued = {group: waiting for group, waiting in self.queued.items() if group in busy}
@@ -143,7 +165,14 @@ class Ledger:
                 self.processed.append(lease)
             else:
                 deleted.append(lease)
+        self.doubtful.update({lease.fingerprint: None for lease in deleted if lease.is_doubtful})
+        while len(self.doubtful) > max(DOUBTFUL_MAX, 2 * self.in_flight):
+            self.doubtful.popitem(last=False)
         self._forget(deleted)
+
+    def doubt(self, leases: Iterable[Lease]) -> None:
+        for lease in leases:
+            lease.is_doubtful = True
 
     def _finish(self, numbers: list[int]) -> None:
         leases = list(map(self.emitted.pop, numbers))

@@ -95,3 +95,11 @@ class LeasedQueue:
 
     def close(self) -> None:
         """Release connections. This is called again once the last `receive` has returned."""
+
+    def _is_stale(self, receipt: Any) -> bool:
+        """Whether the connection has ended that this receipt belongs to. Called on any thread."""
+        return False
+
+    def _take_notice(self) -> str:
+        """Return something that the user should know, or ""."""
+        return ""

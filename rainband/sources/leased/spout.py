@@ -6,6 +6,7 @@ import inspect
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
+from itertools import islice
 from operator import attrgetter
 from typing import Any
 
@@ -161,6 +162,7 @@ class LeasedReader(Reader):
         consumer, first = self.consumer, self.position
         with consumer.editing() as ledger:
             consumer.is_paused = False
+            consumer.check_leases(islice(ledger.unread, 1))
             limit = limit_messages(self.source.context, limit, (lease.message.body for lease in ledger.unread))
             leases = ledger.take(limit)
         block = self._make_block(leases, first) if leases else ()
@@ -186,6 +188,10 @@ class LeasedReader(Reader):
         task = self.source.context.task
         while self.consumer.notices:
             task.report_notice(self.consumer.notices.popleft())
+        while notice := self.source.queue._take_notice():
+            task.report_notice(notice)
+        while self.consumer.problems:
+            task.report_error(ConnectionError(self.consumer.problems.popleft()))
         with self.consumer.editing() as ledger:
             task.counter("redelivered").inc(ledger.redelivered)
             ledger.redelivered = 0

@@ -13,7 +13,7 @@ from rainband.sinks.messages import Message as Outgoing
 from rainband.sinks.pubsub import split_into_requests
 from rainband.sources import LeasedQueue, LeasedSpout, Message, PubSubSpout, SqsSpout, StompSpout
 from rainband.sources.leased.ledger import HELD_BYTES_MAX, Ledger
-from rainband.sources.sqs import unwrap_s3, unwrap_sns
+from rainband.sources.sqs import SqsQueue, unwrap_s3, unwrap_sns
 from rainband.topology.confirmed_rows import confirming_spouts
 from rainband.topology.spout_acks import spouts_awaiting_processing
 
@@ -211,3 +211,52 @@ def test_mistakes_are_refused_early(expected):
     with pytest.raises(UsageError, match=expected) as caught:
         MISTAKES[expected]()
     assert "s3cret" not in str(caught.value)
+
+
+def test_a_message_whose_deletion_was_doubtful_is_only_deleted_again():
+    ledger = make_ledger("a1 a2 a3")
+    ledger.doubt(ledger.take(3)[1:])
+    ledger.commit(2)
+    delete_all(ledger)
+    ledger.add([Message(name, b"{}", "new") for name in ("a1", "a2", "a3")], renew_at=40)
+    assert (names_of(ledger.unread), names_of(ledger.processed)) == ("a1", "a2")
+    delete_all(ledger)
+    ledger.add([Message("a2", b"{}", "replayed on purpose")], renew_at=60)
+    assert names_of(ledger.unread) == "a1 a2"
+
+
+def test_a_doubtful_message_that_was_not_processed_is_emitted_when_it_returns():
+    ledger = make_ledger("a")
+    ledger.doubt(ledger.held.values())
+    ledger.give_back_unread()
+    ledger.add([Message("a", b"{}", "new")], renew_at=40)
+    assert names_of(ledger.unread) == "a"
+
+
+@pytest.mark.parametrize(
+    ("host", "region", "is_kept"),
+    [
+        ("sqs.eu-west-1.amazonaws.com", "eu-west-1", False),
+        ("sqs-fips.us-east-2.amazonaws.com", "us-east-2", True),
+        ("sqs-fips.us-east-2.api.aws", "us-east-2", True),
+        ("sqs.eu-west-1.api.aws", "eu-west-1", True),
+        ("eu-west-1.queue.amazonaws.com", "eu-west-1", True),
+        ("queue.amazonaws.com", "us-east-1", True),
+        ("vpce-1a2b-3c4d.sqs.us-gov-west-1.vpce.amazonaws.com", "us-gov-west-1", True),
+    ],
+)
+def test_the_endpoint_and_region_of_a_queue_url(host, region, is_kept):
+    sqs = SqsConnection("SqsSpout", f"https://{host}/123456789012/orders", "", "", "", None)
+    assert (sqs._choose_region(), sqs._choose_endpoint()) == (region, f"https://{host}" if is_kept else "")
+
+
+def test_the_attributes_of_an_sns_notification():
+    typed = {"shop": {"Type": "String", "Value": "tea"}, "key": {"Type": "Binary", "Value": "AP8="}}
+    received = {
+        "MessageId": "1",
+        "ReceiptHandle": "r",
+        "Body": json.dumps({"Message": "{}", "MessageAttributes": typed}),
+    }
+    queue = SqsQueue(SqsConnection("SqsSpout", "orders", "", "", "", None), "sns")
+    assert queue._make_message(received).metadata["attributes"] == {"shop": "tea", "key": b"\0\xff"}
+    assert queue._make_message({**received, "Body": "[]"}).metadata["attributes"] == {}
