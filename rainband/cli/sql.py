@@ -21,6 +21,7 @@ from rainband.cli.confirmed_rows import LastRows
 from rainband.cli.daemons import log_to_stderr, stopped_by_signals
 from rainband.cli.exit_deadline import ExitDeadline
 from rainband.cli.failures import FirstErrors, late_rows, rows_lost
+from rainband.cli.letter_file import name_letter_file, with_letter_file
 from rainband.cli.local_run import REDRAW_S, gave_up, never_ran, watch
 from rainband.cli.one_core import Report, with_core_note
 from rainband.cli.output import escape_controls, one_line, print_note, print_result, print_text
@@ -77,7 +78,7 @@ def sql_command(
     is_live = query.changes and sys.stdout.isatty()
     show = Lines() if as_json else LiveTable(query.columns, query.sorted_by) if is_live else Table(query.columns)
     topology = query.topology(show=show, parallelism=parallelism)
-    topology = topology.with_config(topology_settings(config_file, settings, None))
+    topology = with_letter_file(topology.with_config(topology_settings(config_file, settings, None)))
     for warning in query.warnings:
         print_note(f"warning: {warning}")
     log_to_stderr(verbose=False)
@@ -89,7 +90,7 @@ def sql_command(
     if (workers := max(topology.plan.workers, *[step.executors for step in topology.plan.components.values()])) > 1:
         file = shlex.quote(text) if is_sql_file(text) else "FILE.sql"
         report = with_core_note(report, _note, f"rainband local {file} --processes -n {workers}")
-    with stopped_by_signals(deadline.interrupt), deadline:
+    with name_letter_file(topology, deadline, _note), stopped_by_signals(deadline.interrupt), deadline:
         with LocalCluster(secrets=secrets) as cluster:
             cluster._finishes_confirmed_rows = False
             running = cluster.submit(topology)
