@@ -126,6 +126,7 @@ class FirstErrors:
         self.notices: set[ErrorRecord] = set()
         self.latest: Sequence[ErrorRecord] = ()
         self.advised: set[str] = set()
+        self.down: set[str] = set()  # the spouts whose outage was reported
 
     def advise(self, statistics: Statistics) -> None:
         """Report, once each, the options that settle why many rows wait or were dead-lettered."""
@@ -151,7 +152,15 @@ class FirstErrors:
     def update(self, running: Running, statistics: Statistics) -> None:
         """Report new errors. Call it whenever there are new statistics."""
         self.report_errors(running, statistics)
+        self.report_silent_outages(statistics)
         self.advise(statistics)
+
+    def report_silent_outages(self, statistics: Statistics) -> None:
+        """Report, once each, why a spout is down that has raised no error."""
+        for name, component in statistics.components.items():
+            if component.kind == "spout" and component.outage and not component.errors and name not in self.down:
+                self.down.add(name)
+                self.report(one_line(f"{statistics.labels.get(name, name)} is down: {component.outage}"))
 
     def report_errors(self, running: Running, statistics: Statistics) -> None:
         seen = statistics.errors, statistics.restarts, int(statistics.uptime_s)  # no counter shows a new notice

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import traceback
 from pathlib import Path
+from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -189,3 +190,13 @@ def test_an_interrupt_during_the_submit_has_a_summary_if_anything_ran(is_started
     (tmp_path / "interrupted.py").write_text(FAILING)
     assert run(["local", str(tmp_path / "interrupted.py"), "--json"]) == 130
     assert ('"acked"' in capsys.readouterr().out) == is_started
+
+
+def test_the_outage_of_a_spout_without_errors_is_reported_once():
+    spout = SimpleNamespace(kind="spout", outage="cannot list the folder", errors=0)
+    statistics = SimpleNamespace(components={"orders": spout}, labels={})
+    printed = []
+    first_errors = FirstErrors(printed.append)
+    first_errors.report_silent_outages(statistics)
+    first_errors.report_silent_outages(statistics)
+    assert printed == ["orders is down: cannot list the folder"]
