@@ -13,6 +13,8 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from rainband.clock import SystemClock
+
 if TYPE_CHECKING:
     from rainband.cli.exit_deadline import ExitDeadline
     from rainband.topology.graph import Topology
@@ -63,5 +65,5 @@ def _forgets_rows(topology: Topology, name: str) -> bool:
 def _choose_path(name: str) -> Path:
     folder = os.getcwd() if os.access(".", os.W_OK) else tempfile.gettempdir()
     stem = re.sub(r"[^\w.-]", "-", name)
-    started_at = datetime.now().astimezone()
+    started_at = datetime.fromtimestamp(SystemClock.wall()).astimezone()
     return Path(folder, f"{stem}-dead-letters-{started_at:%Y%m%d-%H%M%S}-{secrets.token_hex(4)}.jsonl")

@@ -91,3 +91,10 @@ def test_tasks_without_a_file_are_reported_unless_the_input_is_small(tmp_path, f
         cluster.advance(3)
         notices = [error.error for error in running.errors()]
     assert [notice in text for text in notices] == ([True] if notice else [])
+
+
+def test_a_followed_path_that_matches_nothing_is_reported_once(tmp_path):
+    with LocalCluster(virtual_clock=True) as cluster:
+        running = cluster.submit(make_topology(FileSpout(tmp_path / "typo/*.jsonl", outputs=["id"], follow=True)))
+        cluster.advance(12)
+        assert ["no file matches" in error.error for error in running.errors()] == [True]
