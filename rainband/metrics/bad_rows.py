@@ -66,10 +66,9 @@ def are_tolerated_retries(finding: Finding, now: Statistics, lately: Lately, ter
     """
     if terms.has_state or finding.kind != "tuples_fail" or finding.verdict is Verdict.FAILING or not finding.share:
         return False
-    tolerated = 0.0
-    for spout in list_spouts_above(now, finding.component, terms):
-        tolerated += terms.of(spout).tolerance * lately.of(spout).rows_read
-    has_letters = any(lately.of(spout).dead_letters for spout in list_spouts_above(now, finding.component, terms))
+    spouts = list_spouts_above(now, finding.component, terms)
+    tolerated = sum(terms.of(spout).tolerance * lately.of(spout).rows_read for spout in spouts)
+    has_letters = any(lately.of(spout).dead_letters for spout in spouts)
     return has_letters and finding.rows < TRIES * tolerated
 
 
@@ -82,6 +81,15 @@ def advise_on_dead_letters(now: Statistics, component: ComponentStatistics, term
     if component.replays_late_for:  # see `with_window_repair`
         return advice
     return f"Fix the cause, and then replay the dead letters. {advice}".strip()
+
+
+def with_letters_before(findings: list[Finding], now: Statistics, lately: Lately, terms: Terms) -> list[Finding]:
+    """Add the findings on the previous version's dead letters. Each component keeps only its more severe one."""
+    for earlier in find_letters_before(now, lately, terms):
+        alike = [other for other in findings if (other.kind, other.component) == (earlier.kind, earlier.component)]
+        if not alike or (alike[0].verdict is Verdict.HEALTHY and earlier.verdict is Verdict.DEGRADED):
+            findings = [other for other in findings if other not in alike] + [earlier]
+    return findings
 
 
 def find_letters_before(now: Statistics, lately: Lately, terms: Terms) -> Iterator[Finding]:

@@ -14,7 +14,7 @@ from math import inf
 import msgspec
 
 from rainband.metrics import proofs
-from rainband.metrics.bad_rows import are_tolerated_retries, find_bad_rows, find_letters_before
+from rainband.metrics.bad_rows import are_tolerated_retries, find_bad_rows, with_letters_before
 from rainband.metrics.crashes import find_crashing_worker
 from rainband.metrics.diagnosis import (
     FAILS,
@@ -68,22 +68,9 @@ def with_health(
     `notes` are findings that change no verdict.
     """
     findings = [*of_failure(now), *proofs.of_reports(now), *of_workers(now, lately, has_state)]
-    for name, component in now.components.items():
-        if not now.drained and (obstacle := obstacle_of(now, component, lately.of(name), terms)) is not None:
-            if not are_tolerated_retries(obstacle, now, lately, terms):
-                findings.append(obstacle)
-        if component.held_up and not component.outage:
-            text = sentence(f"`{name}` is delayed: {component.held_up}")
-            findings.append(degraded("held_up", text, component.advice, name))
-        if component.degraded:
-            text = sentence(f"`{name}` is degraded: {component.degraded}")
-            findings.append(degraded("reported", text, see("errors", now.name, name), name))
-        findings += find_bad_rows(now, component, lately, terms)
-        findings += of_gaps(now, component, lately.of(name))
-    for earlier in find_letters_before(now, lately, terms):
-        alike = [found for found in findings if (found.kind, found.component) == (earlier.kind, earlier.component)]
-        if not alike or (alike[0].verdict is Verdict.HEALTHY and earlier.verdict is Verdict.DEGRADED):
-            findings = [found for found in findings if found not in alike] + [earlier]
+    for component in now.components.values():
+        findings += of_component(now, component, lately, terms)
+    findings = with_letters_before(findings, now, lately, terms)
     # These must not take the place of a failed proof.
     tolerated = [finding for finding in findings if finding.verdict is Verdict.HEALTHY]
     findings = [finding for finding in findings if finding.verdict is not Verdict.HEALTHY]
@@ -121,6 +108,23 @@ def with_health(
         elif diagnosis.cause is Cause.SLOW_SOURCE and now.components[diagnosis.component].busy < FULL:
             diagnosis = Diagnosis.of(Cause.DEGRADED, *as_worst)
     return msgspec.structs.replace(now, health=Health(worst.verdict, (*findings, *notes)), diagnosis=diagnosis)
+
+
+def of_component(now: Statistics, component: ComponentStatistics, lately: Lately, terms: Terms) -> Iterator[Finding]:
+    """Everything that is wrong with one component."""
+    name = component.component
+    obstacle = None if now.drained else obstacle_of(now, component, lately.of(name), terms)
+    if obstacle is not None and not are_tolerated_retries(obstacle, now, lately, terms):
+        yield obstacle
+    if component.held_up and not component.outage:
+        yield degraded("held_up", sentence(f"`{name}` is delayed: {component.held_up}"), component.advice, name)
+    if component.degraded:
+        text = sentence(f"`{name}` is degraded: {component.degraded}")
+        yield degraded("reported", text, see("errors", now.name, name), name)
+    yield from find_bad_rows(now, component, lately, terms)
+    if lately.of(name).gaps and component.kind == "spout":
+        text = f"`{name}` detected missing rows in its source in the last minute."
+        yield degraded("lost_rows", text, see("errors", now.name, name), name)
 
 
 def rank(finding: Finding) -> tuple[bool, bool, bool, float]:
@@ -260,10 +264,3 @@ def failures_of(now: Statistics, component: ComponentStatistics, trend: Trend) -
         found = failing if component.retrying >= MANY_ROWS else degraded
         return found(kind, f"`{name}` has {rows(component.retrying)} waiting for a retry.", cure, name)
     return None
-
-
-def of_gaps(now: Statistics, component: ComponentStatistics, trend: Trend) -> Iterator[Finding]:
-    name = component.component
-    if trend.gaps and component.kind == "spout":
-        text = f"`{name}` detected missing rows in its source in the last minute."
-        yield degraded("lost_rows", text, see("errors", now.name, name), name)
