@@ -47,13 +47,18 @@ def embed_json(text: str) -> msgspec.Raw:
     return msgspec.Raw(compact_json(text))
 
 
+def parse_exact_number(digits: str) -> float | Decimal:
+    """Parse a JSON number as a float, or as a Decimal if a float would round it."""
+    number = float(digits)
+    return number if repr(number) == digits or Decimal(repr(number)) == Decimal(digits) else Decimal(digits)
+
+
 def parse_json(text: str, convert_long: Callable[[Decimal], object]) -> Any:
     """Parse a document for a library that takes only values. `convert_long` gets each number that no float holds."""
 
     def parse_number(digits: str) -> object:
-        number = float(digits)
-        exact = Decimal(digits)
-        return number if Decimal(repr(number)) == exact else convert_long(exact)
+        number = parse_exact_number(digits)
+        return convert_long(number) if isinstance(number, Decimal) else number
 
     return json.loads(compact_json(text), parse_float=parse_number)
 

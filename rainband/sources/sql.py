@@ -18,7 +18,10 @@ from uuid import UUID
 from rainband import EventTime, UsageError, Wakeup
 from rainband.connections.addresses import check_url_or_secret, checked_names, place_of
 from rainband.durations import Seconds, in_seconds
+from rainband.formats.embedded_json import has_json_text
 from rainband.formats.fields import Decoded
+from rainband.formats.script_types import find_json_fields
+from rainband.messaging.json_text import JsonText
 from rainband.sources.contract import Block, Reader, Source, SourceContext
 from rainband.sources.copies import is_copied
 from rainband.sources.late_commits import LateCommits
@@ -141,6 +144,7 @@ class QueryReader(Reader):
         self.engine = source.engine()
         check_file(self.engine.url)
         self.dialect = dialect_of(self.engine, source.query, is_copied(source.context))
+        self.dialect.json_fields = find_json_fields(source.context.decoder.fields.model)
         self.resources = ExitStack()
         self.resources.callback(self.engine.dispose)
         self.query: Any = source.query
@@ -177,6 +181,7 @@ class QueryReader(Reader):
 
     def block(self, rows: Sequence[Any], origin: Any) -> Block:
         names, decoder = self.names, self.source.context.decoder
+        rows = self.dialect.with_parsed_json(rows, names)
         return Block(
             rows,
             lambda rows: decoder.columns({name: list(map(itemgetter(at), rows)) for at, name in enumerate(names)}),
@@ -425,7 +430,13 @@ def check_file(url: Any) -> None:
 
 
 def _digest(row: Any) -> bytes:
-    return blake2b(repr(tuple(row)).encode(), digest_size=DIGEST_BYTES).digest()
+    """Stored positions have these, so they must not depend on whether JSON was parsed."""
+    values = tuple(row)
+    if not {JsonText, list}.isdisjoint(map(type, values)) and has_json_text(values):
+        from rainband.sources.postgres.loaders import parse_json_texts
+
+        values = tuple(map(parse_json_texts, values))
+    return blake2b(repr(values).encode(), digest_size=DIGEST_BYTES).digest()
 
 
 def _counted(digests: bytes) -> Counter[bytes]:

@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
-from itertools import product
+from itertools import chain, product
 from typing import Any
 
 import sqlalchemy as sql
@@ -18,6 +18,7 @@ from sqlalchemy import Connection, Engine
 
 from rainband import UsageError
 from rainband.connections.databases import POSTGRES_FORMATS, inode_of
+from rainband.formats import Fields
 from rainband.formats.plain import EPOCH
 from rainband.sources.messages import text_or_bytes
 
@@ -38,6 +39,7 @@ class Dialect:
 
     IDENTITY: Sequence[str] = ()  # queries for names and marks. They get the words of the user's query
     IS_REPLICA = ""
+    json_fields: Sequence[str] = ()  # those that a SQL script reads as JSON text
 
     def __init__(self, engine: Engine, query: Any, exact: bool) -> None:
         self.engine = engine
@@ -74,6 +76,10 @@ class Dialect:
 
     def values(self, rows: list[Any]) -> list[Any]:
         """The rows to emit for those of the last result."""
+        return rows
+
+    def with_parsed_json(self, rows: Sequence[Any], names: Sequence[str]) -> Sequence[Any]:
+        """The rows, in which only the columns of `json_fields` still have JSON as text."""
         return rows
 
     def formerly(self, connection: Connection, rows: list[Any]) -> list[Any]:
@@ -136,8 +142,17 @@ class Postgres(Dialect):
         if self.engine.driver == "psycopg" and not connection.info.get("has_loaders"):
             from rainband.sources.postgres.loaders import load_like_changes
 
-            load_like_changes(connection.connection.driver_connection, exact=self.exact)
+            driver = connection.connection.driver_connection
+            load_like_changes(driver, exact=self.exact, keeps_json=bool(self.json_fields))
             connection.info["has_loaders"] = True
+
+    def with_parsed_json(self, rows: Sequence[Any], names: Sequence[str]) -> Sequence[Any]:
+        if not self.json_fields or self.engine.driver != "psycopg":
+            return rows
+        from rainband.sources.postgres.loaders import parse_json_texts
+
+        kept = set(chain.from_iterable(Fields(self.json_fields).places_in(names)))
+        return [tuple([each if at in kept else parse_json_texts(each) for at, each in enumerate(row)]) for row in rows]
 
     def formerly(self, connection: Connection, rows: list[Any]) -> list[Any]:
         if self.engine.driver != "psycopg":

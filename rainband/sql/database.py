@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 import json
+import re
 import typing
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
@@ -16,7 +17,7 @@ import duckdb
 from rainband import UsageError
 from rainband.sql.plan import SECOND, Columns
 from rainband.sql.syntax import literal, quote
-from rainband.sql.types import is_number, is_optional, sql_type
+from rainband.sql.types import CARRIED_AS_TEXT, is_number, is_optional, replace_types, sql_type
 from rainband.sql.values import converting
 
 Connection = duckdb.DuckDBPyConnection
@@ -98,6 +99,14 @@ def parse_type(kind: str) -> Any:
     """Return DuckDB's object for a type, which has an `id`, and `children` if it is nested."""
     with connect() as connection:
         return connection.sql(empty({"value": kind})).types[0]
+
+
+def carried_types(columns: Columns) -> dict[str, str]:
+    """Return the types in which these columns go from a source to its first statement, which casts them back."""
+    return {
+        name: replace_types(parse_type(kind), CARRIED_AS_TEXT) if re.search("BIT|BIGNUM|TIME WITH", kind) else kind
+        for name, kind in columns.items()
+    }
 
 
 def details(error: Exception) -> dict[str, str]:

@@ -13,6 +13,7 @@ from typing import Any
 from uuid import UUID
 
 from rainband.formats import Fields
+from rainband.formats.script_types import SCRIPT_TYPES
 from rainband.models import family_of
 from rainband.sql.syntax import quote
 
@@ -23,6 +24,7 @@ INTEGERS = (*SIGNED, *[f"U{kind}" for kind in SIGNED])
 COARSE_TIMES = ("DATE", "TIMESTAMP_S", "TIMESTAMP_MS", "TIMESTAMP", TIMESTAMPTZ)  # no finer than a microsecond
 # By the `id` of DuckDB's type objects.
 ZONELESS_IDS = ("timestamp", "timestamp_s", "timestamp_ms", "timestamp_ns")
+CARRIED_AS_TEXT = dict.fromkeys(("bit", "bignum", "time with time zone"), "VARCHAR")  # Arrow has no exact form
 NESTED_IDS = ("list", "array", "struct", "tuple", "map", "union")
 SQL_TYPES: dict[type, str] = {
     bool: "BOOLEAN",
@@ -141,6 +143,6 @@ def columns_of(model: Any) -> dict[str, str]:
     return {name: sql_type(annotation) for name, annotation in Fields(of=model).types.items()}
 
 
-def make_model(types: dict[str, Any]) -> Any:
+def make_model(types: dict[str, Any], columns: Mapping[str, str]) -> Any:
     """Like a TypedDict, whose names need not be identifiers. A real one that is made here cannot be unpickled."""
-    return type("Row", (), {"__annotations__": types, "__required_keys__": frozenset()})
+    return type("Row", (), {"__annotations__": types, "__required_keys__": frozenset(), SCRIPT_TYPES: dict(columns)})

@@ -7,7 +7,7 @@ from typing import Annotated, Any
 
 import pyarrow as pa
 
-from rainband.formats.script_types import SCRIPT_TYPES, ParquetType
+from rainband.formats.script_types import ParquetType
 from rainband.sql.database import connect, empty, parse_type
 from rainband.sql.plan import Columns
 from rainband.sql.types import ZONELESS_IDS, list_parts, make_model, python_type
@@ -27,9 +27,7 @@ def make_written_model(columns: Columns, *, for_parquet: bool) -> Any:
     notes = _find_notes(columns) | (find_parquet_types(columns) if for_parquet else {})
     types = {name: python_type(kind) for name, kind in columns.items()}
     types |= {name: Annotated[types[name], note] for name, note in notes.items()}
-    model = make_model(types)
-    setattr(model, SCRIPT_TYPES, dict(columns))
-    return model
+    return make_model(types, columns)
 
 
 def _find_notes(columns: Columns) -> dict[str, Any]:

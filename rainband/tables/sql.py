@@ -22,6 +22,8 @@ class SqlTable(ServerTable):
     column's collation. A composite key is a tuple.
     """
 
+    _json_columns: Sequence[str] = ()  # those that a SQL script reads as JSON text
+
     def __init__(
         self,
         name: str,

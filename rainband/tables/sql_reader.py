@@ -74,7 +74,8 @@ class KeyReader:
             fields.check_columns("it", names)
             if find_needs(fields) is not Needs.ALL_KEYS:
                 names = [names[place] for place in find_wanted(fields, names)]
-        self.names, selected = names, list(dict.fromkeys([*names, *keys]))
+        self.names = names
+        self.selected = selected = list(dict.fromkeys([*names, *keys]))
         self.stored = stored = sql.table(name, schema=schema or None)
         self.keys = key_columns(connection, stored, {key: kinds[key] for key in keys})
         self.key_places = list(map(selected.index, keys))
@@ -83,6 +84,7 @@ class KeyReader:
         rows: Any = sql.select(*map(sql.column, selected)).select_from(stored)
         rows = rows.where(*self._conditions()) if self.is_plain else rows
         self.dialect = dialect_of(self.engine, sql.select(sql.text("*")).select_from(stored), exact=False)
+        self.dialect.json_fields = table._json_columns
         self.dialect.begin(connection)
         self.statement = self.dialect.select(connection, rows.subquery("found"))
         self.join = KeyJoin(self.engine.dialect, stored, self.keys, selected, getattr(self.dialect, "timestamps", ()))
@@ -161,7 +163,7 @@ class KeyReader:
         """The rows, by the values that they answer. A value for which the database fails is found by halving."""
         rows = self._run(values, joins)
         if not isinstance(rows, Exception):
-            names, converted = self.names, self.dialect.values(rows)
+            names, converted = self.names, self.dialect.with_parsed_json(self.dialect.values(rows), self.selected)
             answered = self._joined(values, rows) if joins else self._equal(values, converted)
             if None in answered:
                 notice = f"the database returned the row {self.key_in(rows[answered.index(None)])!r:.80} for a key that"
@@ -175,7 +177,7 @@ class KeyReader:
             return []
         return [(values[0], ValueError(f"the row {values[0]!r:.80} of {self.table.name}: {_reason(rows)}"))]
 
-    def _equal(self, values: list[Any], rows: list[Any]) -> list[Any]:
+    def _equal(self, values: list[Any], rows: Sequence[Any]) -> list[Any]:
         """For each row the value that equals its key, or None if only a collation has taken them for equal."""
         wanted, found = set(values), list(map(self.key_in, rows))
         if wanted.issuperset(found):

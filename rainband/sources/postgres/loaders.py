@@ -2,6 +2,8 @@
 
 With `exact`, so does what Python holds without a detail that a copy needs: a timedelta does not tell 24 hours from a
 day, and a list has no first subscript, and does not tell a second dimension from items that are lists.
+
+With `keeps_json`, JSON is not parsed, because Python's values would not tell its strings from text, nor null from NULL.
 """
 
 from __future__ import annotations
@@ -10,11 +12,13 @@ import json
 import re
 from collections.abc import Callable
 from datetime import UTC, datetime
-from decimal import Decimal
 from functools import partial
 from typing import Any
 
 import psycopg
+
+from rainband.formats.embedded_json import parse_exact_number
+from rainband.messaging.json_text import JsonText
 
 Loader = Callable[[bytes], Any]
 
@@ -31,17 +35,17 @@ TYPE = """
     FROM pg_type WHERE oid = %s"""
 
 
-def loader_of(connection: Any, oid: int, *, exact: bool) -> Loader:
+def loader_of(connection: Any, oid: int, *, exact: bool, keeps_json: bool = False) -> Loader:
     """The function for the values of a type. The type may have been dropped since."""
     name, base, item = connection.execute(TYPE, [oid]).fetchone() or ("", 0, None)
     if base:
-        return loader_of(connection, base, exact=exact)
+        return loader_of(connection, base, exact=exact, keeps_json=keeps_json)
     if item:
-        return _of_array(connection, loader_of(connection, item, exact=exact), exact)
-    return _of_scalar(connection, name, oid, exact)
+        return _of_array(connection, loader_of(connection, item, exact=exact, keeps_json=keeps_json), exact)
+    return _json_text if keeps_json and oid in JSON_TYPES else _of_scalar(connection, name, oid, exact)
 
 
-def load_like_changes(connection: Any, *, exact: bool) -> None:
+def load_like_changes(connection: Any, *, exact: bool, keeps_json: bool = False) -> None:
     """Let queries give the same values as changes. psycopg would fail for infinity, and take 30 days for a month.
 
     The connection keeps its time zone, on which the meaning of a query depends. It must have POSTGRES_FORMATS.
@@ -53,6 +57,8 @@ def load_like_changes(connection: Any, *, exact: bool) -> None:
             register(kind.oid, _as_class(partial(_in_utc, load) if kind.name == "timestamptz" else load))
         if exact and kind.array_oid and kind.delimiter == ",":
             register(kind.array_oid, _as_class(_of_array(connection, _by_psycopg(connection, kind.oid), exact)))
+    for oid in JSON_TYPES if keeps_json else ():
+        register(oid, _as_class(_json_text))
     for (oid,) in connection.execute(OWN_ARRAYS):
         register(oid, _as_class(_of_array(connection, bytes.decode, exact)))
 
@@ -121,9 +127,15 @@ def _items(load: Loader, item: Any) -> Any:
     return None if item is None else load(item.encode())
 
 
-def _fraction(text: str) -> float | Decimal:
-    number = float(text)
-    return number if repr(number) == text or Decimal(repr(number)) == Decimal(text) else Decimal(text)
+def _json_text(text: bytes) -> JsonText:
+    return JsonText(text.decode())
+
+
+def parse_json_texts(value: Any) -> Any:
+    """Return what the value would be without `keeps_json`."""
+    if type(value) is list:
+        return list(map(parse_json_texts, value))
+    return _json(value.encode()) if type(value) is JsonText else value
 
 
 def _json(text: bytes) -> Any:
@@ -145,7 +157,7 @@ def watching_json(load: Loader, report: Callable[[], None]) -> Loader:
     return watched
 
 
-JSON = json.JSONDecoder(parse_float=_fraction)
+JSON = json.JSONDecoder(parse_float=parse_exact_number)
 PLAIN: dict[str, Loader] = {
     "int2": int, "int4": int, "int8": int, "oid": int, "float4": float, "float8": float, "json": _json, "jsonb": _json,
 }  # fmt: skip

@@ -37,6 +37,7 @@ class PresentReader(Reader):
         source = self.source
         connection = self.connections.enter_context(closing(connect(self.server)))
         catalog = Catalog(connection, exact=bool(source.exact_values))
+        catalog.find_json_columns = source.find_json_columns
         tables = {table.oid: table for table in [catalog.table(name, needs_key=True) for name in source.tables]}
         for table in tables.values():
             generated = list(catalog.types(table.oid, generated=True))

@@ -1,0 +1,104 @@
+"""JSON is embedded without being parsed, and intervals keep their months. The type matrix has the ordinary values."""
+
+import json
+from datetime import timedelta
+from decimal import Decimal
+
+import pytest
+
+from kit.queries import run, topology_of
+from rainband import LocalCluster
+from rainband.formats import json_value, text_of
+from rainband.formats.intervals import parse_interval
+from rainband.formats.json_writing import json_lines
+from rainband.messaging.json_text import JsonText
+from rainband.messaging.values import decode_rows, encode_rows
+from rainband.sql.database import connect
+from rainband.sql.running.tables import TableMaker
+
+
+def write_json(folder, query, **how):
+    outcome = run(f"CREATE TABLE out WITH (connector = 'file', path = '{folder}/out'); INSERT INTO out {query}", **how)
+    assert outcome.dead == []
+    return [line for file in folder.glob("out/*.jsonl") for line in file.read_text().splitlines()]
+
+
+@pytest.mark.parametrize(
+    ("text", "embedded"),
+    [
+        ('{\n  "a": 1.10,\r\n  "b": 1e400\n}', '{"a":1.10,"b":1e400}'),
+        ("null", "null"),
+        ('[1, {"a": ",]", }, ]', '[1,{"a":",]"}]'),
+        ('[NaN, -Infinity, "nan"]', '["nan","-inf","nan"]'),
+    ],
+)
+def test_a_document_is_embedded_in_one_line_of_standard_json(text, embedded):
+    assert json_lines({"v": [JsonText(text)]}, None).decode() == f'{{"v":{embedded}}}\n'
+    assert text_of({"v": [JsonText(text)]}) == f'{{"v": [{embedded}]}}'
+    assert text_of(JsonText(text)) == text
+
+
+def test_a_library_that_needs_values_gets_them_exactly_or_not_at_all():
+    assert json_value([JsonText('{"a": 0.5}')]) == [{"a": 0.5}]
+    with pytest.raises(ValueError, match="rounded"):
+        json_value(JsonText("0.10000000000000000001"))
+
+
+def test_a_document_is_a_document_in_mongodb():
+    bson = pytest.importorskip("bson")
+    from rainband.formats.bson_values import bson_value
+
+    long = "0.10000000000000000001"
+    assert bson_value(JsonText(f'{{"a": [1, 0.5, {long}]}}')) == {"a": [1, 0.5, bson.Decimal128(Decimal(long))]}
+
+
+def test_json_text_is_sent_to_another_worker():
+    ((text, (item,)),) = decode_rows(encode_rows([(JsonText("1"), [JsonText("2")])]))
+    assert [(type(each), each) for each in (text, item)] == [(JsonText, "1"), (JsonText, "2")]
+
+
+@pytest.mark.parametrize(
+    ("text", "parts"),
+    [
+        ("1 year 2 mons -3 days +00:00:01.5", (14, -3, 1_500_000)),
+        ("-1 month -100:00:00", (-1, 0, -360_000_000_000)),
+        ("3 days, 0:00:00", (0, 3, 0)),
+        ("", None),
+        ("3 weeks", None),
+    ],
+)
+def test_intervals_are_parsed(text, parts):
+    assert parse_interval(text) == parts
+
+
+@pytest.mark.slow
+def test_rare_nested_types_keep_their_parts(tmp_path):
+    query = """SELECT row('{}'::JSON, INTERVAL 1 MONTH) AS pair, MAP {[1]: '2'::JSON} AS by_list,
+        MAP {INTERVAL 1 YEAR: [INTERVAL 1 HOUR, NULL]} AS by_term, {'a "b"': INTERVAL 2 MONTHS} AS quoted,
+        union_value(term := INTERVAL 3 MONTHS) AS either"""
+    assert list(map(json.loads, write_json(tmp_path, query, workers=2))) == [
+        {
+            "pair": [{}, "1 month"],
+            "by_list": {"key": [[1]], "value": [2]},
+            "by_term": {"1 year": ["1:00:00", None]},
+            "quoted": {'a "b"': "2 months"},
+            "either": "3 months",
+        }
+    ]
+
+
+def test_a_users_own_sink_gets_the_usual_values_and_a_notice_about_months():
+    with LocalCluster(virtual_clock=True, record=True) as cluster:
+        running = cluster.submit(topology_of("SELECT '[1]'::JSON AS v, unnest([to_months(1), to_years(1)]) AS term"))
+        running.wait_until(lambda statistics: statistics.drained, 30)
+        rows = running.emitted("result-rows")
+        assert [(type(text), term) for text, term in rows] == [(str, timedelta(30)), (str, timedelta(360))]
+        assert ["'1 month' in the column term is passed on as 30 days" in each.error for each in running.errors()] == [
+            True
+        ]
+
+
+def test_a_duration_of_mariadb_that_is_no_time_of_day_is_a_dead_letter():
+    _, problems = TableMaker(connect(), {"opens": "TIME"}).table([[timedelta(hours=9)], [timedelta(hours=25)]])
+    assert ["Declare the column as INTERVAL" in problem for problem in problems.values()] == [True]
+    assert list(problems) == [1]
