@@ -24,6 +24,11 @@ def program(name: str, package: str) -> str:
     return found
 
 
+def in_zone(time_zone: str) -> dict[str, str] | None:
+    """The environment for a server whose system has this time zone, if one is given."""
+    return {**os.environ, "TZ": time_zone} if time_zone else None
+
+
 def certificate(directory: Path | str) -> tuple[str, str]:
     """The files of a self-signed certificate for 127.0.0.1, and of its key."""
     cert, key = f"{directory}/server.crt", f"{directory}/server.key"

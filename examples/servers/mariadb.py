@@ -9,7 +9,7 @@ import subprocess
 import time
 
 from servers import Unavailable, free_port
-from servers.daemon import ServerProcess
+from servers.daemon import ServerProcess, in_zone
 
 SETUP = """CREATE DATABASE IF NOT EXISTS shop;
 CREATE USER IF NOT EXISTS rainband@'127.0.0.1';
@@ -19,6 +19,8 @@ GRANT ALL ON *.* TO rainband@'127.0.0.1';
 
 class MariaDb(ServerProcess):
     """It has the database `shop`."""
+
+    time_zone = ""  # by default, that of this host
 
     def __init__(self) -> None:
         program = shutil.which("mariadbd") or shutil.which("mariadbd", path="/usr/sbin")
@@ -39,7 +41,9 @@ class MariaDb(ServerProcess):
         argv += ["--character-set-server=utf8mb4", "--innodb-flush-log-at-trx-commit=2"]
         argv += ["--loose-debug-no-sync", "--loose-innodb-file-per-table=0"]  # or each ALTER waits for the disk
         with open(self.directory / "log", "ab") as log:
-            self.process = subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            self.process = subprocess.Popen(
+                argv, env=in_zone(self.time_zone), stdin=subprocess.DEVNULL, stdout=log, stderr=log
+            )
         while self.process.poll() is None:
             with socket.socket() as probe:
                 if probe.connect_ex(("127.0.0.1", self.port)) == 0 and probe.recv(1):

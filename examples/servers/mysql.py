@@ -11,7 +11,7 @@ from typing import Any
 
 from servers import Unavailable, free_port
 from servers.conda import conda_program
-from servers.daemon import LOGIN, PASSWORD, ServerProcess, certificate, program
+from servers.daemon import LOGIN, PASSWORD, ServerProcess, certificate, in_zone, program
 
 SETUP = f"""SET sql_log_bin = 0;
 CREATE DATABASE IF NOT EXISTS shop CHARACTER SET utf8mb4;
@@ -27,6 +27,7 @@ class BinlogServer(ServerProcess):
     """It has the database `shop`. The user of `url` has only the privileges that change capture needs."""
 
     argv: list[str]
+    time_zone = ""  # by default, that of this host
 
     def __init__(self, name: str, server_id: int) -> None:
         super().__init__(name)
@@ -46,7 +47,9 @@ class BinlogServer(ServerProcess):
         import pymysql
 
         with open(self.directory / "log", "ab") as log:
-            self.process = subprocess.Popen(self.argv, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            self.process = subprocess.Popen(
+                self.argv, env=in_zone(self.time_zone), stdin=subprocess.DEVNULL, stdout=log, stderr=log
+            )
         while self.process.poll() is None:
             with suppress(pymysql.OperationalError):
                 self.connect().close()

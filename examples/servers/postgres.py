@@ -34,6 +34,8 @@ def programs(version: str = "") -> Path:
 class Postgres:
     """A server on loopback in a temporary directory, which `close` removes. After `kill` it can be started again."""
 
+    time_zone = ""  # by default, that of this host
+
     def __init__(self, version: str = "") -> None:
         self.programs = programs(version)
         self.port = free_port()
@@ -51,7 +53,8 @@ class Postgres:
     def start(self) -> None:
         """Start it; it answers a moment later."""
         argv = [str(self.programs / "postgres"), "-D", f"{self.directory}/data", "-p", str(self.port)]
-        for name, value in self.options.items():
+        zone = {"timezone": self.time_zone} if self.time_zone else {}
+        for name, value in (zone | self.options).items():
             argv += ["-c", f"{name}={value}"]
         with open(f"{self.directory}/log", "ab") as log:
             self.process = subprocess.Popen(

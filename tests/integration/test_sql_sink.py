@@ -38,7 +38,8 @@ class Database:
     def __init__(self, url):
         self.url = url
         self.table = f"t{uuid4().hex[:8]}"
-        self.engine = sqlalchemy.create_engine(url, poolclass=sqlalchemy.NullPool)
+        in_utc = {"init_command": "SET time_zone = '+00:00'"} if url.startswith("mysql") else {}  # unlike the sink's
+        self.engine = sqlalchemy.create_engine(url, poolclass=sqlalchemy.NullPool, connect_args=in_utc)
 
     def run(self, *statements):
         with self.engine.begin() as connection:
@@ -69,8 +70,7 @@ def mariadb():
 def db(request, tmp_path):
     if request.param == "sqlite":
         return Database(f"sqlite:///{tmp_path}/shop.db")
-    url = request.getfixturevalue(request.param).url
-    return Database(url + "?options=-c%20timezone%3DUTC" * (request.param == "postgres"))
+    return Database(request.getfixturevalue(request.param).url)
 
 
 def on(*names):
@@ -170,7 +170,7 @@ def test_a_steady_batch_takes_five_statements_in_one_round_trip(db, postgres, ke
             round_trips.append(len(connection.in_flight))
         wait(connection)
 
-    with steady(SqlSink(db.table, url=f"{db.url}%20-c%20log_statement%3Dall", key=key)) as (write, _):
+    with steady(SqlSink(db.table, url=f"{db.url}?options=-c%20log_statement%3Dall", key=key)) as (write, _):
         before = len(log.read_bytes())
         monkeypatch.setattr(LibpqConnection, "wait", counted_wait)
         write(3)
@@ -225,7 +225,7 @@ def test_a_steady_batch_is_not_rounded_by_an_altered_column(db):
 
 @on("postgres")
 def test_a_connection_that_the_server_has_closed_is_replaced_silently(db, caplog):
-    with steady(SqlSink(db.table, url=f"{db.url}&application_name={db.table}")) as (write, errors):
+    with steady(SqlSink(db.table, url=f"{db.url}?application_name={db.table}")) as (write, errors):
         closed = db.run("SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE application_name = '{t}'")
         write(3)
     assert (closed, len(db.rows()), errors, caplog.messages) == ([(True,)], 3, [], [])

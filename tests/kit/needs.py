@@ -11,6 +11,7 @@ import pytest
 from servers import Unavailable
 
 CACHE = Path(os.environ.get("XDG_CACHE_HOME", "~/.cache")).expanduser() / "rainband-tests"
+SERVER_ZONE = "America/New_York"
 
 
 def missing(reason):
@@ -26,8 +27,11 @@ def program(name):
 
 
 def started(make):
-    """The server that `make` returns."""
+    """The server that `make` returns. A database gets a zone other than UTC, where a shifted time would show."""
     try:
-        return make()
+        server = make()
     except Unavailable as error:
         missing(error)
+    if hasattr(server, "time_zone"):
+        server.time_zone = SERVER_ZONE
+    return server
