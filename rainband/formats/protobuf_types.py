@@ -96,6 +96,7 @@ class TypeCheck:
         self.own = kind.DESCRIPTOR
         self.problems: dict[bytes, str] = {}  # by frame. A frame of the right type has ""
         self.lookups: dict[int, tuple[Future[Any], float]] = {}  # by schema id, with the time at which each began
+        self.newest: Future[Any] | None = None
         self.pool = ThreadPoolExecutor(1, "rainband-registry")
         self.fetch: Callable[[int], Any] | None = None
         self.is_answering = True
@@ -139,7 +140,7 @@ class TypeCheck:
     def _look_up(self, schema_id: int) -> Future[Any] | None:
         """Return the finished lookup of a schema, or None if the registry has not provided it."""
         if schema_id not in self.lookups:
-            if len(self.lookups) >= SCHEMAS_MAX:
+            if len(self.lookups) >= SCHEMAS_MAX or self._is_waiting():
                 return None
             self._start_lookup(schema_id)
             if self.is_answering:
@@ -153,12 +154,17 @@ class TypeCheck:
             self.is_answering = False
         if "" not in self.reported:
             self._report("", UNCHECKED.format(own=self.own.full_name, error=error))
-        if lookup.done() and self.now() >= started_at + RETRY_S:
+        if self.now() >= started_at + RETRY_S and not self._is_waiting():
             self._start_lookup(schema_id)
         return None
 
+    def _is_waiting(self) -> bool:
+        """Whether a request is in flight. More would queue up behind a silent registry, and delay the worker's exit."""
+        return self.newest is not None and not self.newest.done()
+
     def _start_lookup(self, schema_id: int) -> None:
-        self.lookups[schema_id] = self.pool.submit(self._fetch_file, schema_id), self.now()
+        self.newest = self.pool.submit(self._fetch_file, schema_id)
+        self.lookups[schema_id] = self.newest, self.now()
 
     def _fetch_file(self, schema_id: int) -> Any:
         """Return the description of a registered file, or None if it is not Protobuf. Runs on the pool's thread."""

@@ -64,9 +64,10 @@ class Links:
         folders = set(map(os.path.dirname, links))
         entries = []
         for entry in self.files.beside(folders, lambda path: path not in listed and family_of(path) in by_family):
-            target = by_original.get(original_of(entry.path) or entry.path) or by_family[family_of(entry.path)]
             if entry.path in links:
                 target = entry.path
+            else:
+                target = by_original.get(original_of(entry.path)) or by_family[family_of(entry.path)]
             entries.append(entry._replace(target=target, link=links[target]))
         return entries
 

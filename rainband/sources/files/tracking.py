@@ -135,15 +135,18 @@ class Tracker:
         missed = [entry for entry in beside if entry.changed_at > self.since.get(_rotated_from(entry), inf)]
         new = [entry for entry in [*missed, *matching] if entry.path in listing.free]
         if self.rotated and new:
-            new = [entry for entry in new if not (entry.target and _continue_in_copy(entry, known, listing))]
+            new = _continue_in_copies(new, known, listing)
             kin = _by_original([file.entry for file in known if file.entry and not file.is_gone])
             new = [entry for entry in new if not _is_copy(entry, kin, listing.head_of)]
             new.sort(key=lambda entry: entry.changed_at if _rotated_from(entry) else inf)
         for entry in new:
-            path = entry.link or entry.path
-            names = (path if number == 1 else f"{path}//{number}" for number in count(1))
-            name = next(name for name in names if name not in self.used)
-            self.add(name, Position(inode=entry.identity, changed_at=entry.changed_at, target=entry.target), entry)
+            position = Position(inode=entry.identity, changed_at=entry.changed_at, target=entry.target)
+            self.add(self._choose_name(entry), position, entry)
+
+    def _choose_name(self, entry: Entry) -> str:
+        path = entry.link or entry.path
+        names = (path if number == 1 else f"{path}//{number}" for number in count(1))
+        return next(name for name in names if name not in self.used)
 
     def forget_ended(self) -> None:
         """Free old names for new files. The engine must get a list of partitions before the next `update`."""
@@ -187,15 +190,20 @@ def _rotated_from(entry: Entry) -> str:
     return original
 
 
-def _continue_in_copy(entry: Entry, known: list[Tracked], listing: Listing) -> bool:
-    """If a link's new target begins with all of an earlier one, let that partition continue there, and return True."""
+def _continue_in_copies(new: list[Entry], known: list[Tracked], listing: Listing) -> list[Entry]:
+    """If a link's new target begins with all of an earlier one, let that partition continue there. Returns the rest."""
+    by_path = {entry.path: entry for entry in new if entry.target}
+    if not by_path:
+        return new
     for file in reversed(known):
         old = file.entry
-        if old is None or old.link != entry.path or old.target == entry.target or not file.position.head_size:
+        if old is None or old.link not in by_path or file.is_gone or not file.position.head_size:
             continue
-        if old.size <= entry.size and listing.head_of(entry).startswith(listing.head_of(old)):
-            return listing.claim(file, [entry])
-    return False
+        entry = by_path[old.link]
+        is_other_target = old.target != entry.target
+        if is_other_target and old.size <= entry.size and listing.head_of(entry).startswith(listing.head_of(old)):
+            listing.claim(file, [entry])
+    return [entry for entry in new if entry.path in listing.free]
 
 
 def _by_original(entries: list[Entry]) -> defaultdict[str, list[Entry]]:
