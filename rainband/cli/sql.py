@@ -92,7 +92,6 @@ def sql_command(
         report = with_core_note(report, _note, f"rainband local {file} --processes -n {workers}")
     with name_letter_file(topology, deadline, _note), stopped_by_signals(deadline.interrupt), deadline:
         with LocalCluster(secrets=secrets) as cluster:
-            cluster._finishes_confirmed_rows = False
             running = cluster.submit(topology)
             errors = FirstErrors(_note, risks=last_rows.describe_outage_risks())
             until = clock.now() + (timeout_s or math.inf)
