@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
+from rainband.records.heartbeats import NextBatch
 from rainband.worker.bolts.sinks import SinkProcessor
 from rainband.worker.bolts.task import BoltTask
 
@@ -39,6 +40,18 @@ def count_saved_rows(wiring: Wiring) -> dict[str, int]:
         if local_task.component in rows and isinstance(sink, SinkProcessor) and not sink.batches:
             rows[local_task.component] -= sink.unwritten
     return {name: count for name, count in rows.items() if count}
+
+
+def list_next_batches(wiring: Wiring) -> tuple[NextBatch, ...]:
+    """Return the batches that sinks will write once a checkpoint is complete, if they have kept up so far."""
+    batches = []
+    for local_task in wiring.local_bolts.values():
+        sink = local_task.runner.processor
+        if local_task.component not in wiring.confirmed_bolts or not isinstance(sink, SinkProcessor):
+            continue
+        if sink.written and not sink.failures and len(sink.batches) == 1 and sink.batches[0].number > sink.complete:
+            batches.append(NextBatch(local_task.component, sink.batches[0].number, sink.batches[0].count))
+    return tuple(batches)
 
 
 def _count_in_task(bolt: BoltTask, is_sql: bool) -> int:

@@ -315,3 +315,13 @@ def test_dropping_state_waits_while_rows_move_and_shows_the_cost_of_not_waiting(
     cluster.advance(5)
     assert (WORLD.written, count_stated(caplog)) == (list(range(40)), 0)
     assert re.search(rf"finishing up to \d+ rows\. Ctrl-C cancels.*--wait 0 {cost}", find_progress(caplog)[0])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seconds", [3.1, 3.4, 3.7, 4.0])
+def test_a_kill_without_a_wait_does_not_count_the_batch_that_was_just_written(cluster, caplog, seconds):
+    WORLD.rows = 100
+    running = cluster.submit(build(Queue(), rate=10, **{"topology.checkpoint.interval.secs": 1}))
+    cluster.advance(seconds)
+    running.kill(wait_s=0)
+    assert 0 <= count_stated(caplog) - (100 - len(WORLD.written)) <= 1
