@@ -325,3 +325,12 @@ def test_a_kill_without_a_wait_does_not_count_the_batch_that_was_just_written(cl
     cluster.advance(seconds)
     running.kill(wait_s=0)
     assert 0 <= count_stated(caplog) - (100 - len(WORLD.written)) <= 1
+
+
+@pytest.mark.slow
+def test_rows_that_move_towards_a_sink_that_is_down_do_not_extend_a_kill(cluster, caplog):
+    WORLD.down_from = 0
+    running = cluster.submit(build(Queue(), rate=1, **{TIMEOUT: 4}))
+    cluster.advance(3)
+    running.kill()
+    assert (cluster.now < 15, count_stated(caplog)) == (True, 40)
