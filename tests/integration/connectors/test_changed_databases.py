@@ -2,6 +2,7 @@
 
 import shutil
 import subprocess
+from contextlib import closing
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from zoneinfo import ZoneInfo
@@ -12,6 +13,7 @@ from servers.mariadb import MariaDb
 from servers.postgres import LogicalPostgres
 
 from kit.connectors import piped, reading, serving, until
+from kit.needs import started
 from kit.reading import keeping
 from kit.sinks import writing
 from rainband import UsageError
@@ -49,13 +51,12 @@ def db(server, monkeypatch):
 @pytest.fixture(scope="module", params=["Europe/Berlin", "America/New_York"])
 def mariadb(request):
     """`repeats` is when the second of the two hours with the same local times begins."""
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("TZ", request.param)
-        for made in serving(MariaDb):
-            patch.undo()
-            made.zone = ZoneInfo(request.param)
-            made.repeats = datetime(2026, *(10, 25, 1) if "Berlin" in request.param else (11, 1, 6), tzinfo=UTC)
-            yield made
+    with closing(started(MariaDb)) as made:
+        made.time_zone = request.param
+        made.start()
+        made.zone = ZoneInfo(request.param)
+        made.repeats = datetime(2026, *(10, 25, 1) if "Berlin" in request.param else (11, 1, 6), tzinfo=UTC)
+        yield made
 
 
 def changes_of(db, **how):
