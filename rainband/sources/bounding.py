@@ -5,9 +5,11 @@ from __future__ import annotations
 import sys
 from collections.abc import Iterable, Mapping, Sequence
 from copy import copy
+from dataclasses import replace
 from typing import Any
 
 from rainband.sources.contract import Block, Reader, Source, SourceContext, opened
+from rainband.topology.source_traits import SourceTraits
 
 
 class BoundedSource(Source):
@@ -20,6 +22,10 @@ class BoundedSource(Source):
         self.inner.stop_at_end()
         self.left = sys.maxsize if rows_max is None else rows_max
         self.blocking, self.sequential, self.replays = source.blocking, source.sequential, source.replays
+
+    def _describe_source(self) -> SourceTraits:
+        """No later run continues at its positions, so they need no notes on its start or its captured fields."""
+        return replace(self.inner._describe_source(), start="", captures_changes=False, confirms_rows=False)
 
     def start(self, context: SourceContext) -> None:
         self.context = self.inner.context = context

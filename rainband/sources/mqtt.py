@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import timedelta
 from operator import attrgetter
 from typing import Any, ClassVar
@@ -19,6 +19,7 @@ from rainband.sources.contract import Reader, SourceContext
 from rainband.sources.messages import MessageSource, MessageSpout, Metadata, QueueReader, when_readable
 from rainband.sources.mqtt_filters import Filters, identifier_of, is_shared
 from rainband.sources.spout import Model
+from rainband.topology.source_traits import SourceTraits
 
 FILTER = re.compile(r"((\+|[^/+#]*)/)*(\+|#|[^/+#]*)")
 IN_FLIGHT = {"5": 10_000, "3.1.1": 20}  # with 3.1.1 it is a guess: the default of Mosquitto
@@ -35,8 +36,6 @@ class MqttSpout(MessageSpout[Model]):
     "retain". While the spout is disconnected, the broker keeps the session for `client_id` for `session_s`. It sends up
     to `in_flight` unacknowledged messages. With `version="3.1.1"`, the broker's own settings determine both limits.
     """
-
-    _has_broker = True
 
     def __init__(
         self,
@@ -83,8 +82,11 @@ class MqttSource(MessageSource):
     METADATA: ClassVar[Metadata] = {name: attrgetter(name) for name in ("topic", "qos", "retain")}
     blocking = True
     replays = False
-    _keeps_backlog = False  # brokers drop messages of QoS 0, and others beyond a short queue
     delivery_guarantee = "each message of QoS 1 or 2 counts at least once, as long as the broker keeps the session"
+
+    def _describe_source(self) -> SourceTraits:
+        # Brokers drop messages of QoS 0, and others beyond a short queue.
+        return replace(super()._describe_source(), keeps_backlog=False, has_broker=True)
 
     def reads_from(self) -> dict[str, str | list[str]]:
         return {**self.address.place(), "topic": self.filters}

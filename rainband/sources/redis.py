@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import Any, ClassVar
 
@@ -29,6 +29,7 @@ from rainband.sources.redis_identity import (
     pairs,
 )
 from rainband.sources.spout import Model
+from rainband.topology.source_traits import SourceTraits
 
 BEGINNING = "0-0"
 COUNT_MAX = 10_000  # Redis serves nobody else meanwhile
@@ -45,8 +46,6 @@ class RedisStreamSpout(MessageSpout[Model]):
     `field`. `metadata` can add the fields "entry_id", "stream" or "timestamp". `start` specifies where to start
     reading: "earliest", "latest", a datetime, or an entry id to start after.
     """
-
-    _has_broker = True
 
     def __init__(
         self,
@@ -93,10 +92,11 @@ class RedisSource(MessageSource):
     blocking = True
     _takes_each = False  # its records and dead letters are lists of fields
 
-    def _describe_start(self) -> str:
+    def _describe_source(self) -> SourceTraits:
+        start = self.begin
         if self.begin.endswith(f"-{2**64 - 1}"):  # the last id before a time
-            return start_text((order(self.begin)[0] + 1) / 1000)
-        return self.begin
+            start = start_text((order(self.begin)[0] + 1) / 1000)
+        return replace(super()._describe_source(), start=start, has_broker=True)
 
     def _topic_of(self, partition: str) -> str:
         return partition

@@ -22,6 +22,7 @@ from rainband import Bolt, FailTuple, TopologyBuilder, Wakeup
 from rainband.checkpoints.files import LETTERS
 from rainband.checkpoints.parts import part_records
 from rainband.sources import Reader, Source, SourceSpout
+from rainband.topology.source_traits import SourceTraits
 from rainband.worker.letters.kept import decode_letter
 from simulation import stateful
 from simulation.holding import Batcher
@@ -69,8 +70,8 @@ class Topic(Source):
         self.replays = replays
         self.ends = ends
 
-    def _confirms_rows(self):
-        return True
+    def _describe_source(self):
+        return SourceTraits(confirms_rows=True)
 
     def partitions(self):
         return map(str, range(PARTITIONS))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import inspect
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from itertools import islice
 from operator import attrgetter
@@ -22,6 +23,7 @@ from rainband.sources.leased.ledger import Lease
 from rainband.sources.leased.queue import LeasedQueue, Message
 from rainband.sources.messages import MessageSource, MessageSpout
 from rainband.sources.spout import Model
+from rainband.topology.source_traits import SourceTraits
 
 WRAPPED = "is wrapped"  # a key in the state of a dead letter that holds a whole envelope
 
@@ -35,7 +37,6 @@ class LeasedSpout(MessageSpout[Model]):
     """
 
     acks_after_processing = True
-    _has_broker = True
 
     def __init__(
         self,
@@ -96,6 +97,9 @@ class LeasedSource(MessageSource):
         self.acks: list[Any] = []
         offered = {name: partial(_read_metadata, name) for name in queue.metadata}
         self.METADATA = {"message_id": attrgetter("id"), **offered}  # type: ignore[misc]
+
+    def _describe_source(self) -> SourceTraits:
+        return replace(super()._describe_source(), has_broker=True)
 
     def reads_from(self) -> Mapping[str, str | Sequence[str]]:
         return self.queue.reads_from()

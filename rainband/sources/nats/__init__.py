@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from itertools import combinations
 from math import inf
@@ -23,6 +23,7 @@ from rainband.sources.messages import MessageSource, MessageSpout, Metadata
 from rainband.sources.nats.reader import ALL_SUBJECTS, EARLIEST, LATEST, NatsReader
 from rainband.sources.nats.subjects import overlaps
 from rainband.sources.spout import Model
+from rainband.topology.source_traits import SourceTraits
 
 FORMER = "former partition "  # begins the name of a note
 
@@ -39,8 +40,6 @@ class NatsSpout(MessageSpout[Model]):
     that contains the URL. `tls://` connects over TLS, using the certificate files in `tls`. `credentials` is the path
     of a `.creds` file on the worker hosts.
     """
-
-    _has_broker = True
 
     def __init__(
         self,
@@ -89,8 +88,8 @@ class NatsSource(MessageSource):
     blocking = True
     _former: Sequence[tuple[str, Any]] = ()  # the filters that only earlier deploys have read, each with its position
 
-    def _describe_start(self) -> str:
-        return start_text(self.begin)
+    def _describe_source(self) -> SourceTraits:
+        return replace(super()._describe_source(), start=start_text(self.begin), has_broker=True)
 
     def _topic_of(self, partition: str) -> str:
         return partition

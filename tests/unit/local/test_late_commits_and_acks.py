@@ -10,6 +10,7 @@ from rainband.records.checkpoints import Checkpoint
 from rainband.records.requests import Kill
 from rainband.sources import Reader, Source, SourceSpout, partitions
 from rainband.topology import confirmed_rows
+from rainband.topology.source_traits import SourceTraits
 from rainband.worker.spouts import late_acks
 
 TIMEOUT = "topology.message.timeout.secs"
@@ -19,8 +20,8 @@ WORLD = SimpleNamespace()
 class Topic(Source):
     """Like Kafka with start="committed"."""
 
-    def _confirms_rows(self):
-        return True
+    def _describe_source(self):
+        return SourceTraits(confirms_rows=True)
 
     def partitions(self):
         return ["0"]

@@ -16,6 +16,7 @@ from rainband.nimbus.deploys.window_repair import advise_repair, find_blame
 from rainband.records.heartbeats import ErrorRecord, TaskCount
 from rainband.records.tallies import Tally
 from rainband.sinks import PrintSink
+from rainband.topology.source_traits import SourceTraits
 
 PER_S = 12
 VIEWS = {}
@@ -42,7 +43,8 @@ class Log(Feed):
 
 
 class Slot(Log):
-    _forgets_committed = True
+    def _describe_source(self):
+        return SourceTraits(forgets_committed=True)
 
 
 class Undated(Log):

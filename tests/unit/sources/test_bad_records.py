@@ -9,6 +9,7 @@ from kit.reading import keeping, kept, read
 from rainband import LocalCluster, State, Tumbling, WindowedBolt
 from rainband.sources import Block, IterableSpout, Reader, Source, SourceSpout
 from rainband.sources.probation import BAD_RECORDS_MAX, LOOKED_AT_MAX, PASSED, BadRun, Probation
+from rainband.topology.source_traits import SourceTraits
 
 SERVER = SimpleNamespace()
 DELETION = {"n": -1, "cents": 0, "amount": 0}
@@ -140,7 +141,7 @@ def test_after_a_deploy_a_healthy_topic_releases_only_a_short_run(cluster, bad, 
 
 
 def test_a_source_without_a_backlog_dead_letters_what_a_deploy_would_lose(cluster, monkeypatch):
-    monkeypatch.setattr(Log, "_keeps_backlog", False)
+    monkeypatch.setattr(Log, "_describe_source", lambda source: SourceTraits(keeps_backlog=False))
     running = started(cluster)
     append(cluster, records(5, 305, "amount"))
     assert running.statistics().dead_letters == 300

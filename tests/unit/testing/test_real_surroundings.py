@@ -8,6 +8,7 @@ import pytest
 from rainband import Bolt, NotReached, TopologyBuilder, complete_topology, drive_topology, run_bolt
 from rainband.sources import FileSpout, IterableSpout, Reader, Source, SourceSpout
 from rainband.testing.servers import ServerWait
+from rainband.topology.source_traits import SourceTraits
 
 TRAIL = ContextVar("trail", default="")
 PAUSES = []
@@ -36,8 +37,9 @@ class SlowSource(Source, Reader):
         return [[7]]
 
 
-class BrokerSpout(SourceSpout):
-    _has_broker = True
+class Broker(SlowSource):
+    def _describe_source(self):
+        return SourceTraits(has_broker=True)
 
 
 class Trail(Bolt):
@@ -85,7 +87,7 @@ def test_a_step_waits_for_a_slow_server():
 
 @pytest.mark.slow
 def test_a_dead_broker_is_an_error():
-    topology = build(BrokerSpout(SlowSource(None), outputs=["n"]))
+    topology = build(SourceSpout(Broker(None), outputs=["n"]))
     with pytest.raises(ConnectionError):
         complete_topology(topology)
     with pytest.raises(NotReached, match=r"'rows' has unread records.*the broker is down"):

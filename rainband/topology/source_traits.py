@@ -1,0 +1,36 @@
+"""Describes a spout's source to the engine, in one record."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any
+
+
+@dataclass(frozen=True, kw_only=True)
+class SourceTraits:
+    """The facts about a source that plans, endings and tests depend on.
+
+    A source returns them from `_describe_source`, and so does its spout. A subclass or a wrapper `replace`s the fields
+    that differ, so a new field passes through it unchanged.
+    """
+
+    start: str = ""
+    """Where it begins without a position, in the terms of `checkpoints.source_changes`."""
+    captures_changes: bool = False
+    """Whether it emits the rows of a table once, and then only those that change."""
+    confirms_rows: bool = False
+    """Whether a later run cannot read again what this one has committed."""
+    forgets_committed: bool = False
+    """Whether its server discards what is committed, so that it cannot seek to an earlier position."""
+    keeps_backlog: bool = True
+    """Whether records wait at their server for as long as it takes to deploy code that decodes them."""
+    has_broker: bool = False
+    """Whether a test should wait for its server while that is unreachable."""
+
+
+def describe_source(component: Any) -> SourceTraits:
+    """Return the traits of a component's source, or the defaults if it has none."""
+    if not hasattr(component, "_describe_source"):
+        return SourceTraits()
+    traits: SourceTraits = component._describe_source()
+    return traits

@@ -1,0 +1,40 @@
+"""Spouts and the wrappers of sources pass on the traits of their source."""
+
+from dataclasses import replace
+
+import pytest
+
+from kit.queries import topology_of
+from rainband.sources import KafkaSpout, PostgresChanges, SocketSpout
+from rainband.topology.source_traits import SourceTraits, describe_source
+
+URL = "postgresql://localhost/shop"
+SLOT = SourceTraits(captures_changes=True, confirms_rows=True, forgets_committed=True)
+
+
+def test_a_component_without_a_source_has_the_defaults():
+    assert describe_source(object()) == SourceTraits()
+
+
+def test_a_spout_has_the_traits_of_its_source():
+    topic = KafkaSpout("orders", servers="localhost:9092", group="shop", start="committed", outputs=["n"])
+    assert describe_source(topic) == SourceTraits(start="committed", confirms_rows=True, has_broker=True)
+    assert describe_source(SocketSpout("localhost", 9999, outputs=["n"])) == SourceTraits(keeps_backlog=False)
+
+
+def test_a_bounded_spout_confirms_nothing():
+    changes = PostgresChanges("orders", url=URL, outputs=["n"])
+    assert describe_source(changes) == SLOT
+    assert describe_source(changes.bounded()) == replace(SLOT, confirms_rows=False)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("setting", ["", "SET consistency = 'transaction';"])
+def test_the_spout_of_a_sql_table_has_all_traits_of_its_connector(setting, tmp_path):
+    topology = topology_of(f"""{setting}
+        CREATE TABLE orders (n INT PRIMARY KEY) WITH (connector = 'postgres-changes', url = '{URL}');
+        CREATE TABLE copies (n INT PRIMARY KEY) WITH (connector = 'sql', url = 'sqlite:///{tmp_path}/out.db');
+        INSERT INTO copies SELECT n FROM orders
+    """)
+    [name] = [name for name, component in topology.plan.components.items() if component.kind == "spout"]
+    assert describe_source(topology.load(name)) == SLOT
