@@ -115,7 +115,7 @@ class ColumnWatch:
         read = {place for own in places.values() for place in own}
         unread = [key for place, key in enumerate(keys) if place not in read]
         self.comparisons_left -= len(places) * max(1, len(unread))
-        candidates = {}
+        candidates: dict[tuple[str, str], str] = {}
         for column, own in places.items():
             if own:
                 self.unrelated.update([(column, key) for key in unread])
