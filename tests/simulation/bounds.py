@@ -177,10 +177,16 @@ class Bounds:
             rate = (turns - before.get(name, turns)) / REST_S
             if rate > EVENTS_PER_S + ticks.get(name, 0.0):
                 raise Violation(f"L4: {name} makes {rate:.0f} turns per second without anything to do")
+        if any(self._ticks().values()) and not self._are_links_idle():  # with state, a tick starts a checkpoint
+            world.advance(world.time + REST_S, self._are_links_idle)
         for process in world.processes():
             self._check_empty(process)
         self._check_books()
         self._check_arrived()
+
+    def _are_links_idle(self) -> bool:
+        workers = [process.worker for process in self.world.processes() if process.worker is not None]
+        return all(link.idle for worker in workers for link in worker.links.links())
 
     def _turns(self) -> dict[str, int]:
         """How often each process has looked at the world so far."""
