@@ -20,6 +20,7 @@ from kit.needs import started
 from kit.pgbouncer import PgBouncer
 from kit.sinks import writing
 from rainband import LocalCluster, UsageError
+from rainband.connections import addresses
 from rainband.sinks import SqlSink
 from rainband.sources import PostgresChanges, SqlSpout
 from rainband.sources.postgres import catalog, reader
@@ -181,8 +182,10 @@ def test_a_bounded_run_works_behind_a_pooler(db, pooler):
 
 
 def test_changes_are_read_through_a_pooler_that_passes_replication_on(db, pooler, monkeypatch):
-    def connect(url, **options):  # as PgBouncer does from version 1.23 on
-        return catalog.connect(db.url if "replication" in options else url, **options)
+    direct = addresses.Server(addresses.Address("the test", addresses.POSTGRES, db.url, secret=""), db.url)
+
+    def connect(server, **options):  # as PgBouncer does from version 1.23 on
+        return catalog.connect(direct if "replication" in options else server, **options)
 
     monkeypatch.setattr(reader, "connect", connect)
     run(db, "ALTER TABLE t ADD at timestamptz DEFAULT '2026-03-04 10:00Z'", "INSERT INTO t VALUES (1)")

@@ -17,6 +17,7 @@ from kit.needs import started
 from kit.reading import keeping
 from kit.sinks import writing
 from rainband import UsageError
+from rainband.connections.addresses import POSTGRES, Address, Server
 from rainband.sinks import SqlSink
 from rainband.sources import PostgresChanges, SqlSpout
 from rainband.sources.capture.rows import values_of
@@ -270,12 +271,16 @@ def test_a_model_with_a_keyed_sink_is_degraded_by_a_swap_but_not_by_a_wider_type
         assert "another column has taken the name note" in metrics.degraded
 
 
+def connect_directly(db):
+    return catalog.connect(Server(Address("the test", POSTGRES, db.url, secret=""), db.url))
+
+
 def test_changes_that_are_not_in_the_log_are_noticed(db):
     def partition(number):
         return f"CREATE TABLE p{number} PARTITION OF p FOR VALUES IN ({number}); INSERT INTO p VALUES ({number}, 1)"
 
     run(db, "CREATE TABLE p (id int PRIMARY KEY, n int) PARTITION BY LIST (id)", *map(partition, (1, 2, 3)))
-    with catalog.connect(db.url) as connection:
+    with connect_directly(db) as connection:
         asking = catalog.Catalog(connection, exact=False)
         table = asking.table("p", needs_key=True)
         for statement, expected in [
@@ -397,7 +402,7 @@ def test_a_float_of_mariadb_is_reported(mariadb):
 
 def test_json_that_a_copy_would_change_is_reported(db):
     run(db, "CREATE TABLE docs (id int PRIMARY KEY, a jsonb, b json, c jsonb)")
-    with catalog.connect(db.url) as connection:
+    with connect_directly(db) as connection:
         asking, reported = catalog.Catalog(connection, exact=True), []
         asking.report_json = lambda table, column: reported.append(column)
         table = asking.table("docs", needs_key=True)
