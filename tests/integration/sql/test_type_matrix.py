@@ -1,6 +1,7 @@
 """Every type of a script keeps its value, from each source and into each sink, on servers that are not in UTC.
 
 DuckDB and the servers' own clients read what was written. A source is judged by the texts that a query casts it to.
+A sink is tested twice: with results that reach it as rows, and as Arrow tables.
 """
 
 import csv
@@ -23,6 +24,7 @@ from servers.postgres import LogicalPostgres
 from kit.connectors import serving
 from kit.needs import SERVER_ZONE
 from kit.queries import WRITTEN, run, topology_of, written
+from kit.result_paths import PATHS, result_path
 from kit.sql_types import NOON, SAMPLES, declare, find_changed, oracle, quote, record, select_row, without
 from rainband import LocalCluster
 from rainband.sinks import SqlSink
@@ -32,6 +34,10 @@ from rainband.streams import StreamBuilder
 IN_MARIADB = {name: sample for name, sample in SAMPLES.items() if sample.mariadb}
 IN_AVRO = {name: sample for name, sample in SAMPLES.items() if sample.avro}
 IN_STATE = without("mask", "opens_abroad")  # a query must cast these before it keeps them
+# A column of any other type makes the whole result go as rows.
+IN_TABLES = {"flag", "small", "large", "positive", "short_float", "float_price", "long_float", "amount", "note"}
+IN_TABLES |= {"digits", "image", "birthday", "day_in_zoned", "zoneless", "zoneless_in_zoned", "zoned"}
+IN_TABLES |= {"zoned_in_zoneless", "scores", "nothing_yet"}
 UNUSUAL = ["DateStyle = 'German'", "IntervalStyle = sql_standard", "extra_float_digits = -2", "bytea_output = escape"]
 USUAL = "-c TimeZone=UTC -c DateStyle=ISO -c IntervalStyle=postgres -c extra_float_digits=1 -c bytea_output=hex"
 NUMBERS = count()
@@ -106,6 +112,15 @@ def mariadb():
         yield MariaStore(server)
 
 
+@pytest.fixture(params=PATHS)
+def on_path(request):
+    """Force one path to the sinks, and yield a function that keeps the samples which can take it."""
+    as_tables = request.param == "tables"
+    with result_path(request.param) as tables:
+        yield lambda samples: {name: samples[name] for name in samples if name in IN_TABLES or not as_tables}
+    assert bool(tables) == as_tables
+
+
 def write(options, samples, row=None):
     """Write the values of the samples with the id 1."""
     script = f"CREATE TABLE out ({declare(samples)}) WITH ({options}); INSERT INTO out "
@@ -131,10 +146,10 @@ def read(options, samples, rows="given"):
     return dict(zip(samples, row, strict=True))
 
 
-def in_folder(folder, format):
+def in_folder(folder, format, samples=IN_AVRO):
     options = f"connector = 'file', path = '{folder}', format = '{format}'"
     if format == "avro":
-        schema = record("row", id="int", **{name: sample.avro for name, sample in IN_AVRO.items()})
+        schema = record("row", id="int", **{name: sample.avro for name, sample in samples.items()})
         return f"{options}, schema = {quote(json.dumps(schema))}"
     return options
 
@@ -172,8 +187,8 @@ def read_avro(folder, samples):
     (file,) = folder.glob("*.avro")
     with file.open("rb") as data:
         (row,) = fastavro.reader(data)
-    row |= {name: list(row[name].items()) for name in ("labels", "by_name")}
-    maps = dict.fromkeys(("labels", "by_name"), pa.map_(pa.string(), pa.string()))
+    maps = dict.fromkeys(row.keys() & {"labels", "by_name"}, pa.map_(pa.string(), pa.string()))
+    row |= {name: list(row[name].items()) for name in maps}
     oracle().register("avro", pa.table({name: pa.array([row[name]], maps.get(name)) for name in row}))
     return read_typed("avro", samples)
 
@@ -182,19 +197,20 @@ READERS = {"json": read_json, "csv": read_csv, "parquet": read_parquet, "avro": 
 
 
 @pytest.mark.parametrize("format", READERS)
-def test_files_are_written_and_read_again(tmp_path, format):
-    samples = IN_AVRO if format == "avro" else SAMPLES
-    write(in_folder(tmp_path, format), samples)
+def test_files_are_written_and_read_again(tmp_path, format, on_path):
+    samples = on_path(IN_AVRO if format == "avro" else SAMPLES)
+    write(in_folder(tmp_path, format, samples), samples)
     assert find_changed(samples, READERS[format](tmp_path, samples)) == {}
     assert find_changed(samples, read(f"connector = 'file', path = '{tmp_path}', format = '{format}'", samples)) == {}
 
 
-def test_the_parquet_files_of_a_script_have_one_schema(tmp_path):
-    write_nulls_first(in_folder(tmp_path, "parquet"), SAMPLES)
+def test_the_parquet_files_of_a_script_have_one_schema(tmp_path, on_path):
+    samples = on_path(SAMPLES)
+    write_nulls_first(in_folder(tmp_path, "parquet"), samples)
     first, second = [oracle().sql(f"DESCRIBE FROM '{file}'").fetchall() for file in tmp_path.glob("*.parquet")]
     assert first == second
     types = {name: kind for name, kind, *_ in first}
-    declared = ("positive", "nothing_yet", "labels", "place", "document", "envelope", "by_name")
+    declared = samples.keys() & {"positive", "nothing_yet", "labels", "place", "document", "envelope", "by_name"}
     assert [types[name] for name in declared] == [SAMPLES[name].kind for name in declared]
 
 
@@ -212,25 +228,26 @@ def read_lake(lake, samples):
 
 
 @pytest.mark.parametrize("name", ["Delta", "Iceberg"])
-def test_a_created_lake_table(tmp_path, name):
+def test_a_created_lake_table(tmp_path, name, on_path):
     lake = open_lake(name, tmp_path)
-    write_nulls_first(lake.options, SAMPLES)
-    assert find_changed(SAMPLES, read_lake(lake, SAMPLES)) == {}
+    samples = on_path(SAMPLES)
+    write_nulls_first(lake.options, samples)
+    assert find_changed(samples, read_lake(lake, samples)) == {}
 
 
 @pytest.mark.parametrize("name", ["Delta", "Iceberg"])
-def test_zoneless_times_are_utc_in_an_existing_lake_table(tmp_path, name):
+def test_zoneless_times_are_utc_in_an_existing_lake_table(tmp_path, name, on_path):
     lake = open_lake(name, tmp_path)
     zoned = pa.timestamp("us", "UTC")
     columns = {"day_in_zoned": zoned, "zoneless_in_zoned": zoned, "visits": pa.list_(zoned)}
     lake.create(pa.schema({"id": pa.int32(), **columns}))
-    samples = {name: SAMPLES[name] for name in columns}
+    samples = on_path({name: SAMPLES[name] for name in columns})
     write(lake.options, samples)
     assert find_changed(samples, read_lake(lake, samples)) == {}
 
 
-def test_sqlite_is_written_and_read_again(tmp_path):
-    samples = without("positive", "amount")  # it has no such numbers
+def test_sqlite_is_written_and_read_again(tmp_path, on_path):
+    samples = on_path(without("positive", "amount"))  # it has no such numbers
     options = f"connector = 'sqlite', url = 'sqlite:///{tmp_path}/shop.db', table = 'out'"
     write_nulls_first(options, samples)
     with closing(sqlite3.connect(tmp_path / "shop.db")) as database:
@@ -240,30 +257,35 @@ def test_sqlite_is_written_and_read_again(tmp_path):
     assert find_changed(samples, read(options, samples, "given WHERE id = 1")) == {}
 
 
-def test_an_existing_postgres_table(postgres):
-    table = postgres.create(SAMPLES)
-    write(f"{postgres.options}, table = '{table}'", SAMPLES)
-    postgres.fill(table, SAMPLES, key=2)
-    assert postgres.texts(table, SAMPLES) == postgres.texts(table, SAMPLES, key=2)
+def test_an_existing_postgres_table(postgres, on_path):
+    samples = on_path(SAMPLES)
+    table = postgres.create(samples)
+    write(f"{postgres.options}, table = '{table}'", samples)
+    postgres.fill(table, samples, key=2)
+    assert postgres.texts(table, samples) == postgres.texts(table, samples, key=2)
 
 
-def test_an_existing_mariadb_table(mariadb):
-    table = mariadb.create(IN_MARIADB)
-    write(f"{mariadb.options}, table = '{table}'", IN_MARIADB)
-    assert find_changed(IN_MARIADB, mariadb.texts(table, IN_MARIADB)) == {}
+def test_an_existing_mariadb_table(mariadb, on_path):
+    samples = on_path(IN_MARIADB)
+    table = mariadb.create(samples)
+    write(f"{mariadb.options}, table = '{table}'", samples)
+    assert find_changed(samples, mariadb.texts(table, samples)) == {}
 
 
 @pytest.mark.parametrize("store", ["postgres", "mariadb"])
-def test_a_created_table_is_written_and_read_again(request, store):
+def test_a_created_table_is_written_and_read_again(request, store, on_path):
     store = request.getfixturevalue(store)
-    write_nulls_first(f"{store.options}, table = 'created'", SAMPLES)
-    texts = store.texts("created", SAMPLES)
+    samples = on_path(SAMPLES)
+    table = f"t{next(NUMBERS)}"
+    write_nulls_first(f"{store.options}, table = '{table}'", samples)
+    texts = store.texts(table, samples)
     if isinstance(store, PostgresStore):
         texts["image"] = b64encode(bytes.fromhex(texts["image"][2:])).decode()
-        assert store.run("SELECT document->'tags'->>0 FROM created WHERE id = 1") == [("é",)]
-    assert find_changed(SAMPLES, texts) == {}
-    query = f"connector = 'sql', url = '{store.url}', query = 'SELECT * FROM created WHERE id = 1'"
-    assert find_changed(SAMPLES, read(query, SAMPLES)) == {}
+    if isinstance(store, PostgresStore) and "document" in samples:
+        assert store.run(f"SELECT document->'tags'->>0 FROM {table} WHERE id = 1") == [("é",)]
+    assert find_changed(samples, texts) == {}
+    query = f"connector = 'sql', url = '{store.url}', query = 'SELECT * FROM {table} WHERE id = 1'"
+    assert find_changed(samples, read(query, samples)) == {}
 
 
 @pytest.mark.parametrize("store", ["postgres", "mariadb"])
@@ -333,11 +355,12 @@ def test_a_zoneless_time_of_day_is_utc(postgres):
     assert postgres.texts(table, samples) == {"opens": "08:15:00.5+00"}
 
 
-def test_zoneless_times_are_utc_as_milliseconds(tmp_path):
-    samples = {name: SAMPLES[name] for name in ("coarse", "visits")}
+def test_zoneless_times_are_utc_as_milliseconds(tmp_path, on_path):
+    samples = on_path({name: SAMPLES[name] for name in ("zoneless_in_zoned", "coarse", "visits")})
     write(in_folder(tmp_path, "json") + ", times = 'ms'", samples)
     ((milliseconds,),) = oracle().sql(f"SELECT epoch_ms(TIMESTAMP '{NOON}')").fetchall()
-    assert read_json(tmp_path, samples) == {"coarse": f"{milliseconds}", "visits": f"[{milliseconds}]"}
+    expected = {name: f"[{milliseconds}]" if name == "visits" else f"{milliseconds}" for name in samples}
+    assert read_json(tmp_path, samples) == expected
 
 
 def write_from_python(url, table, rows):
