@@ -6,11 +6,15 @@ A link may be the file itself, as in Kubernetes, or one of its folders, such as 
 from __future__ import annotations
 
 import os
+from collections import defaultdict
 from collections.abc import Callable, Iterable
 from functools import cache
 
 from rainband.sources.files.finding import Entry, LocalFiles
-from rainband.sources.files.tracking import Tracked, family_of, original_of, path_of
+from rainband.sources.files.tracking import Tracked, Tracker, family_of, original_of, path_of
+
+LINGER_S = 60.0  # after a link is removed, because it may be replaced, and its writer may have last lines
+EARLIER_FILES_MAX = 50  # of each link, because one that moves on every hour would collect them without end
 
 
 class Links:
@@ -19,6 +23,27 @@ class Links:
     def __init__(self, files: LocalFiles) -> None:
         self.files = files
         self.resolved: dict[Entry, Entry] = {}
+        self.removed_at: dict[str, float] = {}  # by link
+
+    def release_old_files(self, tracker: Tracker, now: float) -> None:
+        """End each link's oldest files, and all those of a link that was removed a while ago, once they are read."""
+        by_link = defaultdict(list)
+        for file in tracker.files.values():
+            if file.entry is not None and file.entry.link and not file.is_gone:
+                by_link[file.entry.link].append(file)
+        self.removed_at = {link: self.removed_at.get(link, now) for link in by_link if not self._is_link(link)}
+        for link, files in by_link.items():
+            if not all(map(_is_read, files)):
+                continue
+            files.sort(key=lambda file: file.position.changed_at)
+            is_removed = now - self.removed_at.get(link, now) >= LINGER_S
+            for file in files if is_removed else files[:-EARLIER_FILES_MAX]:
+                tracker.release(file)
+
+    def _is_link(self, path: str) -> bool:
+        """Whether a followed path or one of its folders is a link, even a dangling one."""
+        path = os.path.join(os.path.realpath(self.files.folder), path)
+        return os.path.realpath(path) != os.path.normpath(path)
 
     def extend(
         self, matching: list[Entry], beside: list[Entry], known: Iterable[Tracked], is_own: Callable[[str], bool]
@@ -32,7 +57,8 @@ class Links:
         self.resolved = {entry: before.get(entry) or self._resolve(entry, real_folder) for entry in matching + beside}
         matching = [self.resolved[entry] for entry in matching]
         beside = [self.resolved[entry] for entry in beside]
-        links = {file.position.target: path_of(file.name) for file in known if file.position.target}
+        linked = [file for file in known if file.position.target and not file.is_gone]
+        links = {file.position.target: path_of(file.name) for file in linked}
         links |= {entry.target: entry.path for entry in matching if entry.target and is_own(entry.path)}
         if not links:
             return matching, beside
@@ -70,6 +96,10 @@ class Links:
                 target = by_original.get(original_of(entry.path)) or by_family[family_of(entry.path)]
             entries.append(entry._replace(target=target, link=links[target]))
         return entries
+
+
+def _is_read(file: Tracked) -> bool:
+    return file.entry is not None and file.position.read_size == file.entry.size
 
 
 def _in_real_folder(path: str, real_folder: Callable[[str], str]) -> str:

@@ -148,6 +148,12 @@ class Tracker:
         names = (path if number == 1 else f"{path}//{number}" for number in count(1))
         return next(name for name in names if name not in self.used)
 
+    def release(self, file: Tracked) -> None:
+        """End a file that still exists, so that it is not taken for a missed rotation either."""
+        file.is_gone = True
+        path = path_of(file.name)
+        self.since[path] = max(self.since[path], file.position.changed_at)
+
     def forget_ended(self) -> None:
         """Free old names for new files. The engine must get a list of partitions before the next `update`."""
         if len(self.ended) > 2 * ENDED_KEPT:

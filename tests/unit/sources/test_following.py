@@ -156,6 +156,50 @@ def test_a_link_to_the_newest_rotated_name_reads_each_file_once(cluster, tmp_pat
     assert kept(running) == [("day 1",), ("day 2",), ("day 3",)]
 
 
+@pytest.mark.slow
+def test_a_target_is_left_after_its_link_is_removed_but_not_after_it_changes(cluster, tmp_path, monkeypatch):
+    monkeypatch.setattr("rainband.sources.files.links.LINGER_S", 4)
+    removed, changed, link = Log(tmp_path / "a"), Log(tmp_path / "b"), tmp_path / "removed.log"
+    removed.write()
+    changed.path.write_text("first\n")
+    point(link, removed.path)
+    point(tmp_path / "changed.log", changed.path)
+    running = cluster.submit(keeping(FileSpout(tmp_path / "*.log", follow=True)))
+    cluster.advance(2)
+    removed.rotate("rename")
+    removed.write()
+    cluster.advance(2)
+    link.unlink()
+    point(tmp_path / "changed.log", "not-yet.txt")
+    cluster.advance(2)
+    removed.write()
+    cluster.advance(4)
+    for log, line in (removed, "unwanted"), (changed, "last"):
+        with log.path.open("a") as file:
+            print(line, file=file)
+    cluster.advance(2)
+    assert sorted(kept(running)) == sorted([*removed.lines, ("first",), ("last",)])
+    assert running.errors() == ()
+    assert str(removed.path) not in [file.path for file in psutil.Process().open_files()]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["app.log.{}", "app-{}.log"])
+def test_a_link_that_keeps_moving_leaves_its_oldest_targets(cluster, tmp_path, monkeypatch, name):
+    monkeypatch.setattr("rainband.sources.files.links.EARLIER_FILES_MAX", 2)
+    (tmp_path / "days").mkdir()
+    running = cluster.submit(keeping(FileSpout(tmp_path / "app.log", follow=True)))
+    for day in range(1, 7):
+        (target := tmp_path / "days" / name.format(day)).write_text(f"day {day}\n")
+        os.utime(target, (0, day))
+        point(tmp_path / "app.log", target)
+        cluster.advance(2)
+    cluster.advance(2)
+    assert kept(running) == [(f"day {day}",) for day in range(1, 7)]
+    assert running.errors() == ()
+    assert sum(file.path.startswith(str(target.parent)) for file in psutil.Process().open_files()) == 3
+
+
 def test_a_link_that_moves_to_a_longer_copy_continues_there(cluster, tmp_path):
     running = cluster.submit(keeping(FileSpout(tmp_path / "latest.log", follow=True)))
     for name, text in ("monday.log", "a\n"), ("tuesday.log", "a\nb\n"):
