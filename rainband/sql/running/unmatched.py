@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from difflib import get_close_matches
+from difflib import SequenceMatcher, get_close_matches
 from itertools import islice
 from typing import Any
 
@@ -22,6 +22,8 @@ FIRST_RECORDS = 1000  # are all examined. After them, only the last one of each 
 SUSPECTS_MAX = 10  # rejected and empty rows that are examined in each batch
 COMPARISONS_MAX = 20_000  # of a column with a key, because keys may be data
 SIMILARITY_MIN = 0.8
+WORD_SIMILARITY_MIN = 0.65  # which one wrong letter of three reaches
+WORD = re.compile(r"[A-Z]+(?![a-z])|[A-Z]?[a-z]+")
 NO_MATCH = "no column of {table} matches the keys of {origin}, so all its values are NULL. It has {keys!r:.300}. {fix}"
 MISSPELT = (
     "the column {column} of {table} is NULL in {origin}, which has the unread key {key!r:.80}. "
@@ -156,9 +158,20 @@ def find_similar(column: str, keys: Sequence[str]) -> list[str]:
     stem = re.sub(r"\d", "", name)
     others = {plain_name(key): key for key in keys if re.sub(r"\d", "", plain_name(key)) != stem}
     similar = get_close_matches(name, others, cutoff=SIMILARITY_MIN)
+    similar = [other for other in similar if not _has_other_word(column, others[other])]
     # In a short name, two swapped letters are below that cutoff.
     similar += [other for other in others if len(other) > 3 and sorted(other) == sorted(name) and other[0] == name[0]]
     return [others[other] for other in similar]
+
+
+def _has_other_word(column: str, key: str) -> bool:
+    """Whether the names are alike only because they share words, as shipping_cost and shipping_city do."""
+    column_words = WORD.findall(column)
+    key_words = WORD.findall(key)
+    return len(column_words) == len(key_words) and any(
+        SequenceMatcher(a=word.lower(), b=other.lower()).ratio() < WORD_SIMILARITY_MIN
+        for word, other in zip(column_words, key_words, strict=True)
+    )
 
 
 def make_parser(decoder: Decoder) -> Callable[[Any], Any]:

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from rainband import LocalCluster, TopologyBuilder
-from rainband.formats import Csv, Decoder, Fields
+from rainband.formats import Csv, Decoder, Fields, Json
 from rainband.sources import FileSpout
 
 
@@ -32,4 +32,9 @@ def test_each_field_gets_one_notice(tmp_path):
 
 def test_csv_has_no_other_null(caplog):
     assert Decoder(Fields(of=Order), Csv()).decode([b"n/a,n/a,"]) == [(None, "n/a", None)]
+    assert not caplog.text
+
+
+def test_blank_text_gets_no_notice(caplog):
+    assert Decoder(Fields(of=Order), Json()).decode([b'{"cents": ""}']) == [(None, None, None)]
     assert not caplog.text

@@ -103,6 +103,11 @@ def test_json_text_that_becomes_null_is_reported_once_for_each_column(tmp_path):
         ("created_at", "updated_at", False),
         ("coupon", "browser", False),
         ("id", "ip", False),
+        ("user_ip", "userId", False),
+        ("shipping_cost", "shipping_city", False),
+        ("billing_address", "shipping_address", False),
+        ("shipping_cots", "shippingCost", True),
+        ("user_nam", "user_name", True),
     ],
 )
 def test_which_keys_look_misspelt(column, key, is_similar):
