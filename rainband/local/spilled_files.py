@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import resource
 import tempfile
 import weakref
 from collections.abc import Callable
@@ -13,7 +14,13 @@ from rainband.checkpoints.files import MemoryStateFiles
 
 MEMORY_BYTES = 128 << 20
 LARGE_BYTES = 1 << 20
-SPILLED_MAX = 256  # each takes a file descriptor
+SPILLED_MAX = 256
+
+
+def count_spare_descriptors() -> int:
+    """How many pieces may be on disk. Each takes a file descriptor, and sources and sinks need most of those."""
+    limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+    return SPILLED_MAX if limit == resource.RLIM_INFINITY else min(SPILLED_MAX, limit // 4)
 
 
 class SpilledPiece:
@@ -43,7 +50,7 @@ class SpillingStateFiles(MemoryStateFiles):
 
     def write(self, name: str, data: bytes) -> None:
         self.spilled.pop(name, None)
-        if len(data) >= LARGE_BYTES and len(self.spilled) < SPILLED_MAX and self._is_full():
+        if len(data) >= LARGE_BYTES and len(self.spilled) < count_spare_descriptors() and self._is_full():
             with suppress(OSError):  # without room on disk, memory is still worth a try
                 self.spilled[name] = SpilledPiece(data)
         super().write(name, b"" if name in self.spilled else data)
