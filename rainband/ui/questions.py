@@ -129,7 +129,7 @@ class LogLevelOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class KillOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Wait at most `wait_s` seconds for pending rows (default: the message timeout)."""
+    """Wait at most `wait_s` seconds for pending rows (default: the message timeout, or while confirmed rows move)."""
 
     wait_s: Seconds | None = None
 

@@ -76,6 +76,8 @@ const optionsOf = ({ workers, parallelism = {} }) =>
 
 export const keepsState = (plan) => Object.values(plan?.components ?? {}).some((one) => one.stateful);
 
+const confirmsRows = (plan) => Object.values(plan?.components ?? {}).some((one) => one.confirms_rows);
+
 const LEVELS = ["DEBUG", "INFO", "WARNING", "ERROR"];
 
 const QUESTIONS = {
@@ -93,6 +95,9 @@ const QUESTIONS = {
   kill: ({ name, pending }, plan) => ({
     title: `Kill ${name}`, danger: true,
     text: `Spouts stop, and in-flight rows${keepsState(plan) ? "" : ` (${number(pending)})`} complete. Then the topology is removed, along with its ${keepsState(plan) ? "state, " : ""}versions and dead letters. This cannot be undone.`,
+    fields: confirmsRows(plan) && h("p", null,
+      "It waits while rows move, which can take minutes on a backlog. If they stop moving, as when a sink is down, it gives up, and drops those that their source does not send again. To keep all rows without waiting, run ",
+      h("code", null, `rainband kill ${name} --savepoint FILE`), "."),
   }),
   rebalance: (now, plan, { workers }) => ({
     title: `Rebalance ${now.name}`, text: forecast(now, workers ?? now.workers_wanted),

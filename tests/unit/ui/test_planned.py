@@ -8,7 +8,7 @@ import pytest
 from kit.clusters import word_count
 from rainband.config.masking import masked
 from rainband.sinks import PrintSink
-from rainband.sources import IterableSpout
+from rainband.sources import IterableSpout, RabbitSpout
 from rainband.sql import Query
 from rainband.streams import StreamBuilder
 from rainband.ui.answers import GraphEdge
@@ -67,3 +67,11 @@ def test_settings_of_the_cluster_are_those_of_its_daemons() -> None:
 def test_what_looks_like_a_secret_is_not_shown() -> None:
     given = {"url": "x", "db": {"PASSWORD": "y", "name": "z"}, "hosts": [{"api_key": 1}]}
     assert masked(given) == {"url": "x", "db": {"PASSWORD": "••••", "name": "z"}, "hosts": [{"api_key": "••••"}]}
+
+
+def test_the_graph_says_for_which_spouts_a_kill_waits():
+    builder = StreamBuilder("job")
+    builder.source(RabbitSpout("orders", url="amqp://localhost", outputs=["user"]), name="queue").print(name="first")
+    builder.source(IterableSpout([], outputs=["user"]), name="list").key_by("user").count(name="totals").print()
+    components = graph_of(builder.create_topology().plan).components
+    assert [name for name, component in components.items() if component.confirms_rows] == ["queue"]
