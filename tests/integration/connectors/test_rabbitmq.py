@@ -20,7 +20,7 @@ from kit.queries import topology_of
 from kit.reading import keeping, kept
 from kit.relay import Relay
 from kit.sinks import FAULTS_S, prepared, tuples, writing
-from rainband import Batch, FailTuple, LocalCluster
+from rainband import Batch, Bolt, FailTuple, LocalCluster, Sink, TopologyBuilder
 from rainband.editor.previews import Previewer
 from rainband.editor.records import PreviewOrder
 from rainband.sinks import RabbitSink
@@ -116,6 +116,45 @@ def test_a_full_prefetch_hurries_checkpoints_and_a_deploy_doubles_nothing(server
         queue.send(last := notes(101, 102))
         until(lambda: kept(running)[-1:] == last)
         assert kept(running) == notes(0, 102)
+
+
+BAD_IDS = range(5, 35)
+WRITTEN = []
+
+
+class Check(Bolt):
+    outputs = ("id",)
+
+    def __init__(self, bad_ids):
+        self.bad_ids = bad_ids
+
+    def execute(self, tup):
+        if tup["id"] in self.bad_ids:
+            raise ValueError("no such customer")
+        self.emit([tup["id"]])
+
+
+class Ledger(Sink):
+    def __init__(self, bad_ids):
+        self.bad_ids = bad_ids
+
+    def write(self, tups, batch):
+        if refused := [tup for tup in tups if tup["id"] in self.bad_ids]:
+            raise FailTuple("no such customer", tups=refused)
+        WRITTEN.extend([tup["id"] for tup in tups])
+
+
+@pytest.mark.parametrize("failing", ["check", "ledger"])
+def test_rows_that_are_retried_do_not_use_up_the_prefetch_of_a_local_run(server, failing):
+    WRITTEN.clear()
+    Queue(server, "in").send(notes(0, 60))
+    builder = TopologyBuilder("retried", config={"topology.workers": 2})
+    builder.set_spout("in", RabbitSpout("in", url=server.url, of=Note, prefetch=4))
+    builder.set_bolt("check", Check(BAD_IDS if failing == "check" else ())).shuffle_grouping("in")
+    builder.set_bolt("ledger", Ledger(BAD_IDS if failing == "ledger" else ())).shuffle_grouping("check")
+    with LocalCluster(raise_errors=False) as cluster:
+        running = cluster.submit(builder.create_topology())
+        until(lambda: sorted(WRITTEN) == [n for n in range(60) if n not in BAD_IDS], running.errors)
 
 
 def garbage_between_notes(server, arguments):
