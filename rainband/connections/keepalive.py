@@ -13,6 +13,7 @@ from contextlib import suppress
 from typing import Any
 
 from rainband.connections.addresses import TIMEOUT_S
+from rainband.connections.sql_tls import choose_pymysql_class
 
 IDLE_S = 10
 INTERVAL_S = 5
@@ -45,12 +46,10 @@ def limit_silence(connection: socket.socket, silence_s: float | None = None) -> 
 
 def connect_pymysql(**options: Any) -> Any:
     """Open a PyMySQL connection that notices a vanished host. A `write_timeout` replaces the default limit."""
-    import pymysql
-
     # PyMySQL's connect_timeout does not cover the login.
     read_timeout = options.pop("read_timeout", None)
     login_s = read_timeout or options.get("connect_timeout") or SILENCE_S
-    connection: Any = pymysql.connect(read_timeout=login_s, **options)
+    connection: Any = choose_pymysql_class()(read_timeout=login_s, **options)
     connection._read_timeout = read_timeout
     limit_silence(connection._sock, options.get("write_timeout"))
     return connection

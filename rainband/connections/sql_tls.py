@@ -7,9 +7,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from rainband import UsageError
-from rainband.tls_urls import OFF
+from rainband.tls_urls import OFF, STRICT_MODES
 
-STRICT_MODES = ("require", "verify-ca", "verify-full")
 LIBPQ_FILES = {"sslrootcert", "sslcert", "sslkey", "sslcrl"}
 
 
@@ -38,6 +37,23 @@ def add_sslmode(who: str, options: Mapping[str, Any], has_suffix: bool) -> dict[
         return {**options, "sslmode": "verify-full"}
     default = os.environ.get("PGSSLMODE")
     return {**options, "sslmode": default if default in STRICT_MODES else "require"}
+
+
+def choose_pymysql_class() -> Any:
+    """Return PyMySQL's connection class. Before 1.2, its own logs in without TLS if the server offers none."""
+    import pymysql
+    from pymysql.constants import CLIENT, CR
+
+    if pymysql.VERSION >= (1, 2):
+        return pymysql.connect
+
+    class StrictConnection(pymysql.connect):  # type: ignore[misc]
+        def _request_authentication(self) -> None:
+            if self.client_flag & CLIENT.SSL and not self.server_capabilities & CLIENT.SSL:
+                raise pymysql.OperationalError(CR.CR_SSL_CONNECTION_ERROR, "TLS is required, but the server has none")
+            super()._request_authentication()
+
+    return StrictConnection
 
 
 def _add_pymysql_options(who: str, given: Mapping[str, Any], has_suffix: bool) -> dict[str, Any]:
