@@ -31,8 +31,9 @@ class Lease:
 
     @property
     def fingerprint(self) -> tuple[str, int]:
-        """Like `key`, without keeping the body alive."""
-        return self.message.id, hash(self.message.body)
+        """Like `key`, without keeping the body alive. The timestamp tells apart equal messages with a reused id."""
+        timestamp = (self.message.metadata or {}).get("timestamp")
+        return self.message.id, hash((self.message.body, str(timestamp)))
 
 
 class Ledger:

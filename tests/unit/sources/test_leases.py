@@ -225,6 +225,16 @@ def test_a_message_whose_deletion_was_doubtful_is_only_deleted_again():
     assert names_of(ledger.unread) == "a1 a2"
 
 
+def test_a_new_message_with_the_id_and_body_of_a_doubtful_one_is_emitted():
+    ledger = make_ledger("")
+    ledger.add([Message("7", b"{}", "old", {"timestamp": 1.0})], renew_at=20)
+    ledger.doubt(ledger.take(1))
+    ledger.commit(1)
+    delete_all(ledger)
+    ledger.add([Message("7", b"{}", "after the broker lost its data", {"timestamp": 2.0})], renew_at=40)
+    assert names_of(ledger.unread) == "7"
+
+
 def test_a_doubtful_message_that_was_not_processed_is_emitted_when_it_returns():
     ledger = make_ledger("a")
     ledger.doubt(ledger.held.values())
