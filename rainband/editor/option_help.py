@@ -89,6 +89,7 @@ HELP = {
         "metadata": _metadata("message_id", "headers", "timestamp"),
         "ordered": "Processes the messages with the same `JMSXGroupID` in order.",
         "exclusive": "Subscribes only once, for a queue that serves only one consumer.",
+        "read_empty": "Reads messages without a body as empty. The content of a `MapMessage` is then lost.",
     },
     "webhook": {
         "metadata": _metadata("headers", "query", "timestamp"),

@@ -24,7 +24,8 @@ class StompSpout(LeasedSpout[Model]):
     `url` has the form `stomp://user:password@host:port`, and may list standby hosts after commas. Alternatively,
     `secret` names a secret that contains the URL. `stomps://` connects over TLS, using the certificate files in `tls`.
     Messages with the same `JMSXGroupID` are processed in order, unless `ordered` is False. Set `exclusive` if the queue
-    serves only one consumer. `metadata` can add the fields "message_id", "headers" or "timestamp".
+    serves only one consumer. A message without a body or `content-type` stays in the queue, because it may be a
+    `MapMessage`, unless you set `read_empty`. `metadata` can add the fields "message_id", "headers" or "timestamp".
     `outputs`, `of`, `format`, `event_time` and `in_flight` work as in `LeasedSpout`. `lease_s` only limits the pauses
     between retries, because the broker holds a message for as long as its connection.
     """
@@ -45,6 +46,7 @@ class StompSpout(LeasedSpout[Model]):
         in_flight: int = 1000,
         tls: Mapping[str, str] | None = None,
         exclusive: bool = False,
+        read_empty: bool = False,
     ) -> None:
         if type(queue) is not str or not queue:
             raise UsageError(f"StompSpout: queue is {queue!r:.80}", "Use the name of one queue")
@@ -52,8 +54,9 @@ class StompSpout(LeasedSpout[Model]):
             problem = f"StompSpout: {queue!r:.80} keeps no messages while the spout is disconnected"
             raise UsageError(problem, "Read a queue that the broker fills from it")
         checked_count("StompSpout", "in_flight", in_flight, PREFETCH_MAX)
+        address = Address("StompSpout", STOMP, url, secret, tls)
         super().__init__(
-            StompQueue(Address("StompSpout", STOMP, url, secret, tls), queue, in_flight, ordered, exclusive),
+            StompQueue(address, queue, in_flight, keeps_order=ordered, is_exclusive=exclusive, reads_empty=read_empty),
             outputs=outputs,
             of=of,
             format=format,
@@ -72,13 +75,17 @@ class StompQueue(LeasedQueue):
     metadata = ("headers", "timestamp")
     session: Session | None = None
     is_exclusive = False
+    reads_empty = False
 
-    def __init__(self, address: Address, name: str, in_flight: int, keeps_order: bool, is_exclusive: bool) -> None:
+    def __init__(
+        self, address: Address, name: str, in_flight: int, *, keeps_order: bool, is_exclusive: bool, reads_empty: bool
+    ) -> None:
         self.address = address
         self.name = name
         self.in_flight = in_flight
         self.keeps_order = keeps_order
         self.is_exclusive = is_exclusive
+        self.reads_empty = reads_empty
 
     def reads_from(self) -> dict[str, str | list[str]]:
         return {**self.address.place(), "queue": self.name}
@@ -124,6 +131,7 @@ class StompQueue(LeasedQueue):
             in_flight=self.in_flight,
             needs_groups=self.keeps_order and serializes_groups(task),
             is_exclusive=self.is_exclusive,
+            reads_empty=self.reads_empty,
             is_first_task=task.task_index == 0,
             notify=self.notices.append,
         )

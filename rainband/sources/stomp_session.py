@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from rainband.connections.addresses import TIMEOUT_S, Server
 from rainband.connections.stomp import BROWSER, StompConnection
 from rainband.sources.leased.consumer import CLOCK
-from rainband.sources.leased.queue import NO_METADATA, Message
+from rainband.sources.leased.queue import Message
 from rainband.sources.stomp_starvation import StarvationWatch
 
 GROUP = "_AMQ_GROUP_ID"  # how Artemis passes on JMSXGroupID. Classic omits it
@@ -29,7 +29,12 @@ WITHHELD = (
 )
 NO_BODY = (
     "message {} came without a body, so it stays in the queue, like any further one. ActiveMQ sends only the "
-    "body of a TextMessage or BytesMessage over STOMP. Move or remove such messages, and give empty ones a content-type"
+    "body of a TextMessage or BytesMessage over STOMP. Move or remove such messages. If they are just empty, pass "
+    "read_empty=True"
+)
+PREFETCH_FULL = (
+    "messages without a body have filled its prefetch, so others may no longer arrive. Move or remove them. If they "
+    "are just empty, pass read_empty=True"
 )
 
 
@@ -61,6 +66,7 @@ class Session:
         in_flight: int,
         needs_groups: bool,
         is_exclusive: bool,
+        reads_empty: bool,
         is_first_task: bool,
         notify: Callable[[str], None],
     ) -> None:
@@ -69,6 +75,7 @@ class Session:
         self.is_artemis = self.stomp.is_artemis
         self.needs_groups = needs_groups
         self.is_exclusive = is_exclusive
+        self.reads_empty = reads_empty
         self.notify = notify
         self.uses_selectors = needs_groups and not self.is_artemis and not is_exclusive
         self.selectors: dict[str, str] = {}  # by subscription
@@ -79,7 +86,7 @@ class Session:
         self.window = 0
         self.received = 0
         self.acknowledged = 0
-        self.has_met_no_body = False
+        self.left_in_queue = 0  # the shares of the messages without a body
         self.lock = threading.Lock()  # for writing frames
 
     def receive(self, limit: int, wait_s: int, needs_metadata: bool) -> list[Message]:
@@ -177,13 +184,19 @@ class Session:
         selector = self.selectors.get(headers["subscription"])
         if selector == HAS_NO_GROUP:
             self.starvation.stop()
-        if not frame.body and headers.keys().isdisjoint(("content-length", "content-type")):
-            if not self.has_met_no_body:
-                self.has_met_no_body = True
-                self.notify(NO_BODY.format(message_id))
+        if not (frame.body or self.reads_empty) and headers.keys().isdisjoint(("content-length", "content-type")):
+            self._leave_in_queue(message_id, receipt.share)
             return None
-        metadata = _read_metadata(headers) if needs_metadata else NO_METADATA
+        metadata = _read_metadata(headers, needs_metadata)
         return Message(message_id, frame.body, receipt, metadata, self._find_group(headers, selector))
+
+    def _leave_in_queue(self, message_id: str, share: int) -> None:
+        """Tell the user of the first such message, and when they fill a subscription that a group may be tied to."""
+        if not self.left_in_queue:
+            self.notify(NO_BODY.format(message_id))
+        if self.left_in_queue < self.first_window <= self.left_in_queue + share:
+            self.notify(PREFETCH_FULL)
+        self.left_in_queue += share
 
     def _find_group(self, headers: Mapping[str, str], selector: str | None) -> str:
         if not self.needs_groups or selector == HAS_NO_GROUP:
@@ -191,6 +204,8 @@ class Session:
         return headers.get(GROUP, "") if self.is_artemis else ANY_GROUP
 
 
-def _read_metadata(headers: Mapping[str, str]) -> dict[str, object]:
+def _read_metadata(headers: Mapping[str, str], needs_headers: bool) -> dict[str, object]:
+    """The timestamp is always there, because it tells a new message from a processed one with the same ID."""
     sent_ms = headers.get("timestamp", "")
-    return {"headers": headers, "timestamp": int(sent_ms) / 1000 if sent_ms.isdecimal() else None}
+    timestamp = int(sent_ms) / 1000 if sent_ms.isdecimal() else None
+    return {"headers": headers if needs_headers else None, "timestamp": timestamp}

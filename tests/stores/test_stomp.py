@@ -111,6 +111,22 @@ def test_a_forwarded_ack_header_is_ignored_and_a_message_without_a_body_stays(se
     assert collect(service, name, bool) == [""]
 
 
+def test_empty_texts_that_fill_the_prefetch_are_reported_and_can_be_read(service, local):
+    name = service.create()
+    with service.connect() as stomp:
+        for _ in range(12):
+            headers = {"destination-type": "ANYCAST"}
+            stomp.protocol.send(stomp.destination_of(name), "", headers=headers, receipt=stomp.make_receipt())
+        stomp.flush()
+        stomp.wait(lambda: len(stomp.receipts) == 12, WAIT_S)
+    options = {"outputs": ["value"], "format": Raw(), "in_flight": 2}
+    running = local.submit(keeping(service.spout(name, **options)))
+    until(lambda: "filled its prefetch" in str(running.errors()), running.errors)
+    running.kill(wait_s=0)
+    running = local.submit(keeping(service.spout(name, read_empty=True, **options)))
+    until(lambda: kept(running) == [(b"",)] * 12, running.errors)
+
+
 def test_a_standby_host_is_skipped(service, local):
     name = service.create()
     service.send(name, numbered(0, 1))
