@@ -13,6 +13,7 @@ from dataclasses import replace
 from rainband import Bolt
 from rainband.sql.connectors import json_form
 from rainband.sql.database import parse_type
+from rainband.sql.infinite_times import ENDLESS_IDS
 from rainband.sql.plan import Columns, Table
 from rainband.sql.sink_values import ValueForm, choose_form
 from rainband.sql.types import CARRIED_AS_TEXT, NESTED_IDS, ZONELESS_IDS, find_leaves
@@ -30,17 +31,19 @@ FLOATS_SHORTENED = "a FLOAT such as 19.99 is no longer written as 19.98999977111
 TIMES_IN_UTC = (
     "times without a zone are UTC, no longer local, if the column has a time zone and PostgreSQL's is not UTC"
 )
+INFINITY_KEPT = "infinity no longer becomes the year 9999, nor -infinity the year 1"
 PARQUET_TYPES = "new files have the declared type, with intervals as text, so they may differ from the existing ones"
 JSON_READ = "JSON such as 5, true or null is no longer read as a string or as NULL"
 RARE_TYPES_READ = "a TIMETZ keeps its offset, and a BIT its bits"
 
 
-def note_corrections(sink: Bolt, table: Table | None, columns: Columns) -> None:
+def note_corrections(sink: Bolt, table: Table | None, columns: Columns, *, had_infinity: bool) -> None:
     """Give the sink a clause for each kind of change to what it writes. Without a table, it prints."""
     form = choose_form(sink, table)
     if not form.marks_json:  # it is a user's own, and gets what it got before
         return
     table = table or Table("", {}, "print")
+    form = replace(form, keeps_infinity=form.keeps_infinity and had_infinity)
     changes: dict[str, list[str]] = {}
     for name, kind in columns.items():
         for change in _find_written_changes(table, kind, form):
@@ -72,6 +75,8 @@ def _find_written_changes(table: Table, kind: str, form: ValueForm) -> Iterator[
         yield FLOATS_SHORTENED
     if _may_be_postgres(table) and not leaves.isdisjoint([*ZONELESS_IDS, "date", "time", "time_ns"]):
         yield TIMES_IN_UTC
+    if form.keeps_infinity and parsed.id in ENDLESS_IDS:
+        yield INFINITY_KEPT
 
 
 def _may_be_postgres(table: Table) -> bool:

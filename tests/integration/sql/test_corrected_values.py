@@ -90,6 +90,15 @@ def test_the_deploy_names_each_sink_that_changes(tmp_path, monkeypatch, columns,
     assert warnings_of(new, new) == []
 
 
+def test_the_deploy_names_a_sink_that_keeps_infinity_now(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "orders.jsonl").touch()
+    script = f"""{ORDERS} CREATE TABLE copy (until TIMESTAMPTZ) WITH ({POSTGRES});
+        INSERT INTO copy SELECT coalesce(placed, 'infinity') FROM orders"""
+    (warning,) = warnings_of(plan_of(script, "0.13.0"), plan_of(script))
+    assert "in until, infinity no longer becomes the year 9999" in warning
+
+
 def test_the_deploy_names_the_tables_of_a_transactional_script():
     script = f"""SET consistency = 'transaction';
         CREATE TABLE orders (id INT PRIMARY KEY, details JSON)

@@ -348,6 +348,21 @@ def test_what_python_has_no_value_for_is_read_from_postgres(postgres, tmp_path, 
     assert texts == {name: sample.text for name, sample in samples.items()}
 
 
+@pytest.mark.parametrize("is_created", [False, True])
+def test_infinity_is_kept_in_postgres(postgres, is_created):
+    samples = {
+        "until": SAMPLES["birthday"]._replace(text="infinity"),
+        "last_day": SAMPLES["birthday"]._replace(text="9999-12-31"),
+        "since": SAMPLES["zoned"]._replace(text="-infinity"),
+        "expires": SAMPLES["zoneless"]._replace(text="infinity"),
+    }
+    table = "endless" if is_created else postgres.create(samples)
+    write(f"{postgres.options}, table = '{table}'", samples)
+    assert postgres.texts(table, samples) == {name: sample.text for name, sample in samples.items()}
+    types = postgres.run(f"SELECT pg_typeof(until)::text, pg_typeof(expires)::text FROM {table}")
+    assert types == [("date", "timestamp without time zone")]
+
+
 def test_a_zoneless_time_of_day_is_utc(postgres):
     samples = {"opens": SAMPLES["opens"]._replace(postgres="timetz")}
     table = postgres.create(samples)

@@ -98,6 +98,32 @@ def test_a_users_own_sink_gets_the_usual_values_and_a_notice_about_months():
         ]
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("value", "count"),
+    [
+        ("day", 3),
+        ("day", 300),  # so many rows may travel as a table
+        ("{'n': 1, 'days': [[day::TIMESTAMP]]}", 3),
+        ("MAP {1: union_value(at_day := day)}", 3),
+    ],
+)
+def test_infinity_that_a_sink_cannot_keep_gets_a_notice(tmp_path, value, count):
+    (tmp_path / "in.csv").write_text("id,ends\n0,infinity\n1,never\n" + "2,9999-12-31\n" * count)
+    script = f"""CREATE TABLE given (id INT, ends TEXT) WITH (connector = 'file', path = '{tmp_path}/in.csv');
+        CREATE TABLE out WITH (connector = 'file', path = '{tmp_path}/out');
+        INSERT INTO out SELECT {value} AS until, DATE '9999-12-31' AS last_day
+        FROM (SELECT ends::DATE AS day FROM given)"""
+    with LocalCluster(virtual_clock=True) as cluster:
+        running = cluster.submit(topology_of(script))
+        running.wait_until(lambda statistics: statistics.drained, 30)
+        notices = [each.error for each in running.errors() if "year 9999" in each.error]
+        assert [letter.values["ends"] for letter in running.dead_letters().letters] == ["never"]
+    assert ["infinity in the column until" in notice for notice in notices] == [True]
+    rows = [json.loads(line) for file in tmp_path.glob("out/*.jsonl") for line in file.read_text().splitlines()]
+    assert [list(row) for row in rows] == [["until", "last_day"]] * (count + 1)
+
+
 def test_a_duration_of_mariadb_that_is_no_time_of_day_is_a_dead_letter():
     _, problems = TableMaker(connect(), {"opens": "TIME"}).table([[timedelta(hours=9)], [timedelta(hours=25)]])
     assert ["Declare the column as INTERVAL" in problem for problem in problems.values()] == [True]
