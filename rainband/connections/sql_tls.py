@@ -33,6 +33,10 @@ def add_sslmode(who: str, options: Mapping[str, Any], has_suffix: bool) -> dict[
         return dict(options)
     if not has_suffix and LIBPQ_FILES.isdisjoint(options):
         return dict(options)
+    if "service" in options or os.environ.get("PGSERVICE"):  # a default could weaken the mode in its file
+        if has_suffix:
+            raise UsageError(f"{who}: its URL asks for TLS, but leaves the mode to a service", "Add sslmode to the URL")
+        return dict(options)
     if options.get("sslrootcert") == "system":  # libpq allows no other mode with it
         return {**options, "sslmode": "verify-full"}
     default = os.environ.get("PGSSLMODE")
