@@ -5,7 +5,7 @@ The error log is not enough, because a standby that takes over does not have it.
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Container, Iterable
 
 from msgspec.structs import replace
 
@@ -16,9 +16,6 @@ from rainband.nimbus.entries import TopologyEntry
 from rainband.nimbus.topologies import KnownTopologies, KnownTopology
 from rainband.records.checkpoints import EVERYTHING
 from rainband.records.heartbeats import ErrorRecord
-
-UNMET_MAX = 10 * FINGERPRINTS_MAX
-ROWS_TO_CLEAR = 1000  # that a component must process without a routine error, before that error can be new again
 
 
 def store_new_causes(topologies: KnownTopologies, known: KnownTopology) -> None:
@@ -44,7 +41,9 @@ def describe_deploy(earlier: KnownTopology, new: TopologyEntry) -> Deploy:
             blamed += [(error.component, fingerprint) for fingerprint in list_causes(error)]
     errors += [(name, cause) for name, causes in earlier.statistics.letter_causes().items() for cause in causes]
     previous = old.row.deploy or Deploy(0.0)
-    old_errors = under_new_names([*errors, *find_unmet_errors(previous, earlier.statistics.rows_processed())], kept)
+    if blamed:  # its bug may have held back the rows that raise the routine errors
+        errors += set(previous.old_errors) - set(previous.blamed_errors)
+    old_errors = under_new_names(errors, kept)
     before_that = set(previous.old_errors)
     if new.row.rollback_to:  # the errors of the version that it undoes do not become routine
         old_errors = before_that
@@ -84,13 +83,6 @@ def describe_deploy(earlier: KnownTopology, new: TopologyEntry) -> Deploy:
 def under_new_names(errors: Iterable[tuple[str, int]], kept: Container[str]) -> set[tuple[str, int]]:
     """Return the errors with "" for each component that the new version lacks: see `Deploy.kept_components`."""
     return {(name if name in kept else "", fingerprint) for name, fingerprint in errors}
-
-
-def find_unmet_errors(deploy: Deploy, rows: Mapping[str, int]) -> list[tuple[str, int]]:
-    """Return the routine errors that a version had too few `rows` to meet, as when a bug further up held them back."""
-    routine = sorted(set(deploy.old_errors) - set(deploy.blamed_errors))
-    unmet = [(name, fingerprint) for name, fingerprint in routine if name and rows.get(name, 0) < ROWS_TO_CLEAR]
-    return unmet[:UNMET_MAX]
 
 
 def with_errors(first_seen: FirstSeen, errors: Iterable[ErrorRecord]) -> FirstSeen:
