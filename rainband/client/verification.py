@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from math import sqrt
 from typing import NamedTuple
 
 from rainband.client.running import Running
@@ -17,7 +18,7 @@ from rainband.topology.plan import Plan
 
 FAILING_S = 5.0  # a source may be away for a moment after a start
 GROWTH = 10  # of a component's share of dead letters, from which a deploy is not verified
-SHARE_MARGIN = 0.2  # the first seconds of a version are a small sample
+STANDARD_ERRORS = 3  # by which a sample's share may be off by chance
 
 Shares = dict[tuple[str, bool], float]
 """The shares of bad rows, by component and by whether they are late instead of failed."""
@@ -34,7 +35,7 @@ class LetterGrowth(NamedTuple):
 def why_failing(now: Statistics, shares_before: Shares | None = None) -> str:
     """The reason, or "". Health gives a bolt some time, but new code that has only failed so far has not passed."""
     for finding in now.health.findings:
-        if finding.verdict is Verdict.FAILING and not was_as_bad(finding, shares_before or {}):
+        if finding.verdict is Verdict.FAILING and not was_as_bad(finding, now, shares_before or {}):
             return finding.text
     return only_failures(now)
 
@@ -46,15 +47,29 @@ def collect_shares(before: Statistics, renamed: Mapping[str, str]) -> Shares:
         if component.new_dead_letters:  # it may have had no rows in its last minute
             shares[renamed.get(name, name), False] = share_of(component.new_dead_letters, component)
     for finding in before.health.findings:
-        key = renamed.get(finding.component, finding.component), finding.kind == "late_rows"
-        shares[key] = max(shares.get(key, 0.0), finding.share)
+        if finding.share:
+            bad_rows, rows = count_sample(finding, before)
+            key = renamed.get(finding.component, finding.component), finding.kind == "late_rows"
+            shares[key] = max(shares.get(key, 0.0), finding.share, bad_rows / rows)
     return shares
 
 
-def was_as_bad(finding: Finding, shares_before: Shares) -> bool:
-    """Whether a finding is about a share of bad rows that the previous version had too. A rollback cannot cure it."""
-    share_before = shares_before.get((finding.component, finding.kind == "late_rows"), 0.0)
-    return not finding.blames_deploy and 0 < finding.share <= share_before + SHARE_MARGIN
+def count_sample(finding: Finding, now: Statistics) -> tuple[int, float]:
+    """Return the bad rows behind the share of a finding, and all rows among which they were."""
+    if finding.kind in ("dead_letters", "late_rows"):
+        return finding.rows, finding.rows / finding.share
+    component = now.components[finding.component]  # the share of failures is that of the last seconds only
+    return component.failed, max(component.acked + component.failed, 1)
+
+
+def was_as_bad(finding: Finding, now: Statistics, shares_before: Shares) -> bool:
+    """Whether a finding is about a share of bad rows that the previous version had too, give or take chance."""
+    if finding.blames_deploy or not finding.share:
+        return False
+    bad_rows, rows = count_sample(finding, now)
+    share_before = min(1.0, shares_before.get((finding.component, finding.kind == "late_rows"), 0.0))
+    chance = STANDARD_ERRORS * sqrt(rows * share_before * (1 - share_before))
+    return bad_rows <= rows * share_before + chance
 
 
 def only_failures(now: Statistics) -> str:
@@ -88,9 +103,11 @@ def count_blamed_rows(blamed: list[Finding], now: Statistics, errors: Sequence[E
     records = [error for error in errors if error.component in suspects]
     share = sum(error.count for error in records if error.is_new) / sum(error.count for error in records)
     share *= sum(bolts[name].errors for name in suspects) / sum(bolt.errors for bolt in bolts.values())
-    # That share is off if older errors pass on a retry. A spout's report of a dead letter names the bolt, and is exact.
+    # That share is off if older errors pass on a retry. A spout's reports name the bolt, but lack rows in retries.
     given_up = sum(error.count for error in errors for name in suspects if error.is_new and f"'{name}'" in error.cause)
-    return min(count_rows(blamed), given_up or round((now.failed - now.replayed) * share))
+    if given_up >= MANY_ROWS:  # enough for the verdict
+        return min(count_rows(blamed), given_up)
+    return min(count_rows(blamed), max(given_up, round((now.failed - now.replayed) * share)))
 
 
 def find_letter_growth(

@@ -44,6 +44,17 @@ def most_fail(bolt, tup):
         raise ValueError("unknown currency")
 
 
+class Rejects:
+    """The same error in every version, for this many of 100 rows."""
+
+    def __init__(self, percent):
+        self.percent = percent
+
+    def __call__(self, bolt, tup):
+        if tup["n"] * 37 % 100 < self.percent:
+            raise ValueError("unknown currency")
+
+
 def passes_on_retry(bolt, tup):
     if tup["n"] % 100 == 5 and tup["n"] not in RETRIED:
         RETRIED.add(tup["n"])
@@ -125,6 +136,22 @@ def test_verify_keeps_a_version_that_is_no_worse_than_the_previous_one(cluster):
     assert watch(running, 8, collect_shares(before, {}))[0] == ""
     assert running.statistics().health.verdict == "failing"
     assert watch(running, 8, {(STEP, False): 0.01})[0]
+
+
+def test_a_bug_that_returns_right_after_its_fix_is_blamed(cluster):
+    deploy(cluster, bug=some_fail)
+    deploy(cluster)
+    assert list_commands(deploy(cluster, bug=some_fail)) == ["rainband rollback job --with-state --to 2"]
+
+
+@pytest.mark.parametrize(("percent_before", "percent"), [(2, 60), (40, 55), (60, 75), (90, 100)])
+def test_verify_undoes_a_growing_share_of_an_old_error_and_names_the_replay(cluster, percent_before, percent):
+    before = deploy(cluster, bug=Rejects(percent_before)).statistics()
+    running = deploy(cluster, bug=Rejects(percent), seconds=0)
+    failure, _ = watch(running, 8, collect_shares(before, {}))
+    assert STEP in failure
+    error, _ = roll_back(running, failure, build().plan, {}, has_dropped=False)
+    assert "dead-letters job --replay" in error.fix
 
 
 @pytest.mark.parametrize(("percent", "verdict"), [(0, "degraded"), (1, "degraded"), (1.5, "healthy")])
