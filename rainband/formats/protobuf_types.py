@@ -22,9 +22,9 @@ from rainband.formats.registry import FRAME, Registry
 RETRY_S = 30
 FIRST_WAIT_S = 10
 SCHEMAS_MAX = 1000  # that are looked up, because the ids of broken messages are random
-UNCHECKED = "messages are read as {own} without a check of their type, because its lookup failed: {error}"
+UNCHECKED = "messages are read as {declared} without a check of their type, because its lookup failed: {error}"
 RENAMED = (
-    "messages of the type {written} are read as {own}, because their fields agree. "
+    "messages of the type {written} are read as {declared}, because their fields agree. "
     "If they are another kind of event, give them a topic of their own"
 )
 
@@ -54,20 +54,22 @@ def find_type(file: Any, path: Sequence[int]) -> tuple[str, Any]:
     return ".".join(names), description
 
 
-def is_renamed(file: Any, path: Sequence[int], own: Any) -> bool:
-    """Whether the type at `path` in a registered `file` may be the type `own`, a descriptor, under another name.
+def is_renamed(file: Any, path: Sequence[int], declared: Any) -> bool:
+    """Whether the type at `path` in a registered `file` may be the type `declared`, a descriptor, under another name.
 
     Then no file has both types, and one has all fields of the other, with the same numbers and names.
     """
     name, written = find_type(file, path)
-    own_file = _parse_file(own.file.serialized_pb)
-    if own.full_name in _name_types(file.package, file.message_type):
+    declared_file = _parse_file(declared.file.serialized_pb)
+    if declared.full_name in _name_types(file.package, file.message_type):
         return False
-    if name in _name_types(own_file.package, own_file.message_type):
+    if name in _name_types(declared_file.package, declared_file.message_type):
         return False
     written_fields = {(field.number, field.name) for field in written.field}
-    own_fields = {(field.number, field.name) for field in own.fields}
-    return bool(written_fields & own_fields) and (written_fields <= own_fields or own_fields <= written_fields)
+    declared_fields = {(field.number, field.name) for field in declared.fields}
+    return bool(written_fields & declared_fields) and (
+        written_fields <= declared_fields or declared_fields <= written_fields
+    )
 
 
 def _name_types(prefix: str, types: Sequence[Any]) -> Iterator[str]:
@@ -93,7 +95,7 @@ class TypeCheck:
         self.context = context
         self.now = now
         kind: Any = format.message
-        self.own = kind.DESCRIPTOR
+        self.declared = kind.DESCRIPTOR
         self.problems: dict[bytes, str] = {}  # by frame. A frame of the right type has ""
         self.lookups: dict[int, tuple[Future[Any], float]] = {}  # by schema id, with the time at which each began
         self.newest: Future[Any] | None = None
@@ -130,11 +132,11 @@ class TypeCheck:
             name, _ = find_type(file, path)
         except IndexError:
             return "its schema in the registry has no type with its index"
-        if name == self.own.full_name:
+        if name == self.declared.full_name:
             return ""
-        if not is_renamed(file, path, self.own):
-            return f"its Protobuf type is {name}, but the source reads {self.own.full_name}"
-        self._report(name, RENAMED.format(written=name, own=self.own.full_name))
+        if not is_renamed(file, path, self.declared):
+            return f"its Protobuf type is {name}, but the source reads {self.declared.full_name}"
+        self._report(name, RENAMED.format(written=name, declared=self.declared.full_name))
         return ""
 
     def _look_up(self, schema_id: int) -> Future[Any] | None:
@@ -153,7 +155,7 @@ class TypeCheck:
         if isinstance(error, ConnectionError):  # any other error is about this one schema
             self.is_answering = False
         if "" not in self.reported:
-            self._report("", UNCHECKED.format(own=self.own.full_name, error=error))
+            self._report("", UNCHECKED.format(declared=self.declared.full_name, error=error))
         if self.now() >= started_at + RETRY_S and not self._is_waiting():
             self._start_lookup(schema_id)
         return None

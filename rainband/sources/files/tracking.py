@@ -47,7 +47,7 @@ class Position(NamedTuple):
     target: str = ""
 
     def to_tuple(self) -> tuple[object, ...]:
-        """It ends with the last field that is in use, so it usually has the length that earlier releases expect."""
+        """Return its fields up to the last one in use, which is usually the length that earlier releases expect."""
         if self.target:
             return self[:]
         return self[:-1] if self.items else self[:-4]

@@ -87,10 +87,10 @@ class ColumnWatch:
             size = len(block)
             first = min(self.records_left, size)
             self.records_left -= first
-            own = [index - start for index in suspects if start <= index < start + size]
+            block_suspects = [index - start for index in suspects if start <= index < start + size]
             start += size
             if size:
-                yield from [(block, index) for index in sorted({*range(first), *own, size - 1})]
+                yield from [(block, index) for index in sorted({*range(first), *block_suspects, size - 1})]
 
     def _read(self, block: Block, index: int) -> Mapping[Any, Any] | None:
         """Return a record by its keys, or None if it has none."""
@@ -114,12 +114,12 @@ class ColumnWatch:
         if self.comparisons_left <= 0:
             return {}
         self.layouts.add(keys)
-        read = {place for own in places.values() for place in own}
+        read = {place for column_places in places.values() for place in column_places}
         unread = [key for place, key in enumerate(keys) if place not in read]
         self.comparisons_left -= len(places) * max(1, len(unread))
         candidates: dict[tuple[str, str], str] = {}
-        for column, own in places.items():
-            if own:
+        for column, column_places in places.items():
+            if column_places:
                 self.unrelated.update([(column, key) for key in unread])
             elif read:
                 candidates |= {(column, key): origin for key in find_similar(column, unread)}
