@@ -44,6 +44,7 @@ def test_a_library_that_needs_values_gets_them_exactly_or_not_at_all():
         json_value(JsonText("0.10000000000000000001"))
 
 
+@pytest.mark.slow  # only the full suite has pymongo
 def test_a_document_is_a_document_in_mongodb():
     bson = pytest.importorskip("bson")
     from rainband.formats.bson_values import bson_value
