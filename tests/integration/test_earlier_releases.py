@@ -1,5 +1,8 @@
 """What earlier releases stored continues with real processes and servers. tests/unit/promises has the samples."""
 
+import os
+from pathlib import Path
+
 import pytest
 from servers import Unavailable
 from servers.kafka import CACHE
@@ -96,12 +99,14 @@ def test_long_lists_and_window_blocks_continue(blocks):
             check_shop(client.topology(name), blocks, name)
 
 
-def test_a_job_on_committed_offsets_continues(held):
+def test_a_job_on_committed_offsets_continues(held, monkeypatch):
     import held_job as job
     import sources_job
 
     if not (CACHE / "jars").is_dir():
         missing("there is no Kafka")
+    examples = Path(__file__).parents[2] / "examples"  # the sample's code imports `servers` from there
+    monkeypatch.setenv("PYTHONPATH", str(examples), prepend=os.pathsep if os.environ.get("PYTHONPATH") else None)
     numbers = [*sources_job.FIRST, *sources_job.SECOND]
     with sources_job.kafka() as (_, send, server), job.cluster_of(held, server, service="up") as client:
         running = client.topology("offsets")
