@@ -47,14 +47,19 @@ class Observation:
 
 
 class Ending:
-    """An ending that begins at `now`. It gives up after `limit_s`, or once no row has moved for `patience_s`."""
+    """An ending that begins at `now`. It gives up after `limit_s`, or once no row has moved for `patience_s`.
 
-    def __init__(self, now: float, patience_s: float, limit_s: float = inf) -> None:
+    If it `commits_early`, sinks already commit while FINISHING, so they publish their rows even if others never finish.
+    On a long backlog, that would make a commit of each write.
+    """
+
+    def __init__(self, now: float, patience_s: float, limit_s: float = inf, *, commits_early: bool = False) -> None:
         self.phase = EndingPhase.READING
         self.began_at = now
         self.moved_at = now
         self.patience_s = patience_s
         self.limit_s = limit_s
+        self.commits_early = commits_early
 
     def step(self, rows: Observation, now: float) -> list[EndingAction]:
         """Pass the phases that are complete, and return what to do before the next look."""
@@ -71,7 +76,7 @@ class Ending:
             self.phase = EndingPhase.COMMITTING
         if self.phase is EndingPhase.COMMITTING and rows.are_finished and rows.are_committed:
             self.phase = EndingPhase.OVER
-        if self.phase is EndingPhase.COMMITTING:
+        if self.phase is EndingPhase.COMMITTING or (self.phase is EndingPhase.FINISHING and self.commits_early):
             return [EndingAction.HURRY_CHECKPOINTS, EndingAction.COMMIT_STAGED]
         if self.phase in (EndingPhase.PAUSING, EndingPhase.FINISHING):
             return [EndingAction.HURRY_CHECKPOINTS]

@@ -28,7 +28,7 @@ def finish_pushed_rows(cluster: LocalCluster, patience_s: float) -> None:
     jobs = [] if cluster.has_processes else cluster.do(_jobs_with_pushed_rows)
     try:
         for job in jobs:
-            ending = Ending(cluster.now, patience_s)
+            ending = Ending(cluster.now, patience_s, commits_early=True)
             run_ending(cluster, job.name, job.topology_id, ending, partial(cluster.do, job.observe))
     finally:  # also after a second Ctrl-C
         for job in jobs:

@@ -161,6 +161,32 @@ def test_closing_says_how_many_rows_it_could_not_write(caplog, is_active):
     assert "views: 7 rows passed to put() were lost" in caplog.text
 
 
+class Staging(Sink):
+    publish_staged_s = 600
+    staged = 0
+
+    def write(self, tups, batch):
+        self.staged += len(tups)
+
+    def publish_staged(self):
+        GOT.extend(["published"] * self.staged)
+        self.staged = 0
+
+
+def test_closing_publishes_staged_rows_although_another_sink_is_down():
+    GOT[:] = ["down"]
+    source, builder = PushSource(outputs=["key", "start", "value"]), StreamBuilder("views")
+    views = builder.source(source)
+    views.to("table", Table())
+    views.to("lake", Staging())
+    cluster = LocalCluster(virtual_clock=True)
+    cluster.submit(builder.create_topology())
+    for number in range(7):
+        source.put((number, 0, 1))
+    cluster.close(quiet=True, timeout_s=1)
+    assert GOT.count("published") == 7
+
+
 class Ticking(Bolt):
     outputs = ("key", "start", "value")
 
