@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import shlex
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -14,15 +15,24 @@ BUSY_AFTER_S = 2.0  # a shorter run would not gain from starting processes
 Report = Callable[["Statistics"], None]
 
 
-def with_core_note(report: Report, note: Callable[[str], None], command: str) -> Report:
-    """Wrap `report` to give one note with `command`, once the run is busy for long enough to gain from more cores."""
+def with_core_note(report: Report, note: Callable[[str], None], advice: str) -> Report:
+    """Wrap `report` to give one note with `advice`, once the run is busy for long enough to gain from more cores."""
     has_noted = False
 
     def report_and_note(now: Statistics) -> None:
         nonlocal has_noted
         if not has_noted and now.uptime_s >= BUSY_AFTER_S and sum(load.loop for load in now.worker_loads) >= BUSY:
             has_noted = True
-            note(f"all tasks take turns in this process, on one core. To use more, run: {command}")
+            note(f"all tasks take turns in this process, on one core. To use more, {advice}")
         report(now)
 
     return report_and_note
+
+
+def write_processes_command(file: str, options: Sequence[tuple[str, object]]) -> str:
+    """Return the command that runs `file` with a process for each worker, and with the options that are not None."""
+    words = ["rainband", "local", file, "--processes"]
+    for flag, value in options:
+        if value is not None:
+            words += [flag, str(value)]
+    return shlex.join(words)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import heapq
 import math
-import shlex
 import shutil
 import sys
 import threading
@@ -23,7 +22,7 @@ from rainband.cli.exit_deadline import ExitDeadline
 from rainband.cli.failures import FirstErrors, late_rows, rows_lost
 from rainband.cli.letter_file import name_letter_file, with_letter_file
 from rainband.cli.local_run import REDRAW_S, gave_up, never_ran, watch
-from rainband.cli.one_core import Report, with_core_note
+from rainband.cli.one_core import Report, with_core_note, write_processes_command
 from rainband.cli.output import escape_controls, one_line, print_note, print_result, print_text
 from rainband.cli.progress import wait_for_news
 from rainband.cli.sql_files import is_sql_file, load_query, query_in
@@ -88,8 +87,9 @@ def sql_command(
         print_note(f"warning: {risk}")
     report: Report = _stop_if_unread
     if (workers := max(topology.plan.workers, *[step.executors for step in topology.plan.components.values()])) > 1:
-        file = shlex.quote(text) if is_sql_file(text) else "FILE.sql"
-        report = with_core_note(report, _note, f"rainband local {file} --processes -n {workers}")
+        flags: list[tuple[str, object]] = [("-n", workers), ("--secrets", secrets), ("--timeout", timeout_s)]
+        flags += [("--config", config_file), *[("-c", setting) for setting in settings]]
+        report = with_core_note(report, _note, advise_processes(text, parallelism, flags))
     with name_letter_file(topology, deadline, _note), stopped_by_signals(deadline.interrupt), deadline:
         with LocalCluster(secrets=secrets) as cluster:
             running = cluster.submit(topology)
@@ -109,6 +109,16 @@ def sql_command(
     if not (was_drained or statistics.drained or gave_up(statistics)):
         raise NotReached("the query has not reached the end of its input")
     return 1 if gave_up(statistics) else 0
+
+
+def advise_processes(text: str, parallelism: int | None, flags: list[tuple[str, object]]) -> str:
+    """Return how to run a query with `rainband local`, which needs a file and has no --parallelism."""
+    file = text if is_sql_file(text) else "FILE.sql"
+    steps = [] if is_sql_file(text) else [f"save the query as {file}"]
+    if parallelism is not None:
+        steps.append(f"put SET parallelism = {parallelism}; in the file")
+    steps.append(f"run: {write_processes_command(file, flags)}")
+    return ", then ".join(steps)
 
 
 def _note(text: str) -> None:

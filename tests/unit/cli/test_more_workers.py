@@ -5,6 +5,7 @@ import re
 import pytest
 
 from kit.pages import DOCS, blocks_of
+from rainband.cli import local_run, sql
 from rainband.cli.one_core import with_core_note
 from rainband.records.statistics import Statistics, WorkerLoad
 from rainband.sources import FileSpout
@@ -57,9 +58,27 @@ def test_the_examples_of_the_guide_divide_all_their_work(tmp_path, monkeypatch):
 def test_only_a_busy_local_run_gets_one_note(uptime_s, load, count):
     notes = []
     reports = []
-    report = with_core_note(reports.append, notes.append, "rainband local job.py --processes")
+    report = with_core_note(reports.append, notes.append, "run: rainband local job.py --processes")
     loads = WorkerLoad("h", 1, loop=load), WorkerLoad("h", 2, loop=load)
     for _ in range(2):
         report(Statistics("shop", uptime_s=uptime_s, worker_loads=loads))
     assert [note.endswith("run: rainband local job.py --processes") for note in notes] == [True] * count
     assert len(reports) == 2
+
+
+def test_the_advice_for_a_local_run_keeps_its_options(monkeypatch):
+    assert local_run.advise_processes("job.py", local_run.LocalOptions(bounded=True)) == "add --processes"
+    with_state = local_run.LocalOptions(state="saved", arguments=("in put",))
+    assert local_run.advise_processes("job.py", with_state).endswith("rainband submit job.py -- 'in put'")
+    monkeypatch.setattr("sys.argv", ["my job.py"])
+    advice = local_run.advise_processes(object(), local_run.LocalOptions(for_s=60))
+    assert advice == "run: rainband local 'my job.py' --processes --for 60"
+
+
+def test_the_advice_for_a_query_keeps_its_tasks_and_options():
+    flags = [("-n", 2), ("--secrets", "keys"), ("--config", None)]
+    command = "rainband local {} --processes -n 2 --secrets keys"
+    assert sql.advise_processes("totals.sql", None, flags) == f"run: {command.format('totals.sql')}"
+    assert sql.advise_processes("SELECT 1", 2, flags) == (
+        f"save the query as FILE.sql, then put SET parallelism = 2; in the file, then run: {command.format('FILE.sql')}"
+    )
