@@ -1,4 +1,4 @@
-"""Three jobs that copy the orders in the file `path` into the folder `out`."""
+"""Four jobs that copy the orders at `path` into the folder `out`."""
 
 from __future__ import annotations
 
@@ -25,6 +25,19 @@ def orders(path: str, out: str) -> Topology:
 
 def models(path: str, out: str) -> Topology:
     return copy_models(path, OrderModel, FileSink(out))
+
+
+def csv(path: str, out: str) -> Topology:
+    """It is planned for input that never ends."""
+    from rainband.sql import Query  # the other jobs should not load DuckDB
+
+    columns = "number BIGINT, customer TEXT, item TEXT, cents BIGINT, weight DOUBLE, paid BOOLEAN"
+    script = f"""
+        CREATE TABLE orders ({columns}) WITH (connector = 'file', path = '{path}/*.csv', follow = true);
+        CREATE TABLE copies ({columns}) WITH (connector = 'file', path = '{out}', format = 'parquet');
+        INSERT INTO copies SELECT * FROM orders
+    """
+    return Query(script).topology("csv").bounded()
 
 
 def copy_models(path: str, model: type, sink: Sink) -> Topology:

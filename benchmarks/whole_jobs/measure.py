@@ -12,48 +12,59 @@ from benchmarks.backlogs import END_S, Cost, run_topology
 from benchmarks.everyday.measure import pathway_python
 from benchmarks.harness import TOPOLOGIES, Cluster
 from benchmarks.results import Result, WrongCount
+from benchmarks.whole_jobs.csv_input import CsvInput
 from benchmarks.whole_jobs.inputs import Input
 from rainband.packaging.bundle import load_topology
 
-ROWS = {"dicts": 700_000, "orders": 300_000, "models": 300_000}
+ROWS = {"dicts": 700_000, "orders": 300_000, "models": 300_000, "csv": 4_000_000}
 SHORT_ROWS = 500
 
-Engine = Callable[[Input, Path], Cost]
+Engine = Callable[[Input | CsvInput, Path], Cost]
 
 
-def run_rainband(cluster: Cluster, given: Input, home: Path) -> Cost:
+def run_rainband(cluster: Cluster, given: Input | CsvInput, home: Path) -> Cost:
     topology = load_topology(TOPOLOGIES / "whole_jobs.py", given.job, [str(given.path), str(home)])
     return run_topology(cluster, topology, home.name)
 
 
-def run_script(python: Path, engine: str, given: Input, home: Path) -> Cost:
-    command = [str(python), str(Path(__file__).resolve().with_name(f"on_{engine}.py")), given.job, str(given.path)]
+def run_script(python: Path, script: str, argument: str, given: Input | CsvInput, home: Path) -> Cost:
+    command = [str(python), str(Path(__file__).resolve().with_name(script)), argument, str(given.path)]
     clean = {"HOME": str(home)}  # no setting of the caller may turn telemetry on
-    if engine == "loop":
+    if script == "on_loop.py":
         clean["PYTHONPATH"] = str(TOPOLOGIES)
     done = subprocess.run(command, cwd=home, env=clean, capture_output=True, text=True, timeout=END_S, check=False)
     if done.returncode:
-        raise WrongCount(f"{engine} has not finished {given.job}: {done.stderr[-1000:]}")
+        raise WrongCount(f"{script} {argument} has not finished: {done.stderr[-1000:]}")
     return Cost(float(done.stdout))
 
 
-def measure_job(cluster: Cluster, job: str, rounds: int, rows: int) -> Result:
-    engines: dict[str, Engine] = {
-        "rainband": partial(run_rainband, cluster),
-        "loop": partial(run_script, Path(sys.executable), "loop"),
-    }
+def list_engines(cluster: Cluster, job: str) -> dict[str, Engine]:
+    python = Path(sys.executable)
+    engines: dict[str, Engine] = {"rainband": partial(run_rainband, cluster)}
+    if job == "csv":
+        return engines | {name: partial(run_script, python, "csv_by_hand.py", name) for name in ("loop", "duckdb")}
+    engines["loop"] = partial(run_script, python, "on_loop.py", job)
     if job != "models":
-        engines["pathway"] = partial(run_script, pathway_python(), "pathway")
+        engines["pathway"] = partial(run_script, pathway_python(), "on_pathway.py", job)
+    return engines
 
-    def run(engine: str, given: Input) -> Cost:
+
+def write_input(job: str, count: int, folder: Path) -> Input | CsvInput:
+    return CsvInput(count, folder) if job == "csv" else Input(job, count, folder)
+
+
+def measure_job(cluster: Cluster, job: str, rounds: int, rows: int) -> Result:
+    engines = list_engines(cluster, job)
+
+    def run(engine: str, given: Input | CsvInput) -> Cost:
         home = cluster.fresh_directory()
         cost = engines[engine](given, home)
         if not given.is_copied_to(home):
             raise WrongCount(f"{engine} has not written the right rows in {job}")
         return cost
 
-    short = Input(job, SHORT_ROWS, cluster.directory)
-    long = Input(job, SHORT_ROWS + rows, cluster.directory)
+    short = write_input(job, SHORT_ROWS, cluster.directory)
+    long = write_input(job, SHORT_ROWS + rows, cluster.directory)
     checkpoints = []
     costs: dict[str, list[float]] = {engine: [] for engine in engines}
     for number in range(rounds):

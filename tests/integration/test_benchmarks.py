@@ -112,3 +112,12 @@ def test_the_running_total_beside_a_bare_loop(arguments: str) -> None:
     done = subprocess.run(argv, cwd=ROOT, capture_output=True, text=True, timeout=600, check=False)
     assert done.returncode == 0, done.stderr  # it checks each total
     assert set(json.loads(done.stdout)["forms"]) == {"stream", "loop"}
+
+
+@long
+def test_each_engine_copies_csv_into_parquet() -> None:
+    from benchmarks.whole_jobs import measure
+
+    with measure.Cluster() as cluster:
+        costs = measure.measure_job(cluster, "csv", rounds=1, rows=2000)  # it checks each value
+    assert {"rainband", "loop", "duckdb"} <= costs.keys()
