@@ -82,3 +82,13 @@ def test_the_advice_for_a_query_keeps_its_tasks_and_options():
     assert sql.advise_processes("SELECT 1", 2, flags) == (
         f"save the query as FILE.sql, then put SET parallelism = 2; in the file, then run: {command.format('FILE.sql')}"
     )
+
+
+@pytest.mark.parametrize(("state", "advice"), [(None, "add --processes"), ("saved", "rainband up --state DIR")])
+def test_the_warning_about_one_process_advises_what_the_run_supports(state, advice):
+    builder = StreamBuilder("shop")
+    builder.source(["rain"]).print()
+    options = local_run.LocalOptions(workers=2, state=state)
+    topology, warnings = local_run.prepare_topology(builder.create_topology(), options)
+    assert advice in warnings[-1]
+    assert not local_run.needs_core_note(topology, options, warnings)
