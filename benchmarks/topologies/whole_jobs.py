@@ -28,7 +28,7 @@ def models(path: str, out: str) -> Topology:
 
 
 def csv(path: str, out: str) -> Topology:
-    """It is planned for input that never ends."""
+    """A query from CSV into Parquet. It is planned as a streaming query, and only its source is bounded."""
     from rainband.sql import Query  # the other jobs should not load DuckDB
 
     columns = "number BIGINT, customer TEXT, item TEXT, cents BIGINT, weight DOUBLE, paid BOOLEAN"

@@ -1,4 +1,4 @@
-"""`python csv_by_hand.py ENGINE FOLDER`: CSV into Parquet by a loop or DuckDB alone. Prints its CPU seconds."""
+"""`python csv_by_hand.py ENGINE FOLDER`: copies CSV into Parquet with a loop or DuckDB, and prints its CPU time."""
 
 import csv
 import gc
@@ -27,7 +27,7 @@ TYPES = pa.int64(), pa.string(), pa.string(), pa.int64(), pa.float64(), pa.bool_
 SCHEMA = pa.schema(zip(COLUMNS, TYPES, strict=True))
 
 
-def copy_in_loop():
+def copy_in_loop() -> None:
     with parquet.ParquetWriter("orders.parquet", SCHEMA, compression="zstd") as writer:
         for path in Path(FOLDER).iterdir():
             with path.open(newline="") as file:
@@ -37,7 +37,7 @@ def copy_in_loop():
                     writer.write_table(pa.table(list(zip(*rows, strict=True)), schema=SCHEMA))
 
 
-def copy_in_duckdb():
+def copy_in_duckdb() -> None:
     database = duckdb.connect(config={"threads": 1})
     database.execute("SET enable_progress_bar = false")
     rows = database.read_csv(f"{FOLDER}/*.csv", columns=COLUMNS, header=True, auto_detect=False)

@@ -19,15 +19,16 @@ from rainband.packaging.bundle import load_topology
 ROWS = {"dicts": 700_000, "orders": 300_000, "models": 300_000, "csv": 4_000_000}
 SHORT_ROWS = 500
 
-Engine = Callable[[Input | CsvInput, Path], Cost]
+JobInput = Input | CsvInput
+Engine = Callable[[JobInput, Path], Cost]
 
 
-def run_rainband(cluster: Cluster, given: Input | CsvInput, home: Path) -> Cost:
+def run_rainband(cluster: Cluster, given: JobInput, home: Path) -> Cost:
     topology = load_topology(TOPOLOGIES / "whole_jobs.py", given.job, [str(given.path), str(home)])
     return run_topology(cluster, topology, home.name)
 
 
-def run_script(python: Path, script: str, argument: str, given: Input | CsvInput, home: Path) -> Cost:
+def run_script(python: Path, script: str, argument: str, given: JobInput, home: Path) -> Cost:
     command = [str(python), str(Path(__file__).resolve().with_name(script)), argument, str(given.path)]
     clean = {"HOME": str(home)}  # no setting of the caller may turn telemetry on
     if script == "on_loop.py":
@@ -49,14 +50,14 @@ def list_engines(cluster: Cluster, job: str) -> dict[str, Engine]:
     return engines
 
 
-def write_input(job: str, count: int, folder: Path) -> Input | CsvInput:
+def write_input(job: str, count: int, folder: Path) -> JobInput:
     return CsvInput(count, folder) if job == "csv" else Input(job, count, folder)
 
 
 def measure_job(cluster: Cluster, job: str, rounds: int, rows: int) -> Result:
     engines = list_engines(cluster, job)
 
-    def run(engine: str, given: Input | CsvInput) -> Cost:
+    def run(engine: str, given: JobInput) -> Cost:
         home = cluster.fresh_directory()
         cost = engines[engine](given, home)
         if not given.is_copied_to(home):

@@ -49,8 +49,8 @@ class Observation:
 class Ending:
     """An ending that begins at `now`. It gives up after `limit_s`, or once no row has moved for `patience_s`.
 
-    If it `commits_early`, sinks already commit while FINISHING, so they publish their rows even if others never finish.
-    On a long backlog, that would make a commit of each write.
+    With `commits_early`, sinks commit from the FINISHING phase on, so a stuck sink does not keep the others from
+    publishing their staged rows. It is off by default, because a long backlog would then get one commit per write.
     """
 
     def __init__(self, now: float, patience_s: float, limit_s: float = inf, *, commits_early: bool = False) -> None:
