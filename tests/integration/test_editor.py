@@ -20,6 +20,17 @@ from kit.own_network import own_network
 
 pytestmark = pytest.mark.usefixtures("without_pandas")
 MARKUP = "<img src=x onerror=alert(1)>'\""
+# Another tab lends its token after the server has refused a request, and before the page has read the refusal.
+LEND_DURING_REFUSAL = """((token) => {
+  const send = fetch;
+  window.fetch = async (...request) => {
+    const answer = await send(...request);
+    if (answer.status !== 403) return answer;
+    new BroadcastChannel("token").postMessage({ token, at: Date.now() });
+    await new Promise((done) => addEventListener("token", done));
+    return answer;
+  };
+})"""
 
 
 @pytest.fixture(scope="module")
@@ -43,6 +54,13 @@ def create(user, served, name):
     user.browser.open(served.page)
     user.enter("name", name)
     user.click("Create")
+
+
+def forget_token(user, served):
+    user.browser.open(f"{served.address}/#/cluster")
+    user.element("h1")
+    user.browser.run("sessionStorage.clear()")
+    user.browser.reload()
 
 
 def post(second, language, *tags):
@@ -345,13 +363,23 @@ def test_pasted_integers_keep_all_their_digits(user, served):
 
 
 def test_without_the_token_the_page_asks_for_it(user, served):
-    user.browser.run("sessionStorage.clear()")
+    forget_token(user, served)
     user.browser.open(f"{served.address}/#/flows")
     user.browser.until_text("Flows need a token with the deploy role")
     user.enter("token", served.token)
     user.click("Use it")
     user.browser.until_text("Start with an empty canvas")
     assert served.token not in user.browser.run("location.href")
+
+
+@pytest.mark.parametrize(("path", "text"), [("flows", "Start with an empty canvas"), ("flows/lent", "Both")])
+def test_a_token_that_another_tab_lends_during_a_refused_request_is_used(user, served, path, text):
+    browser = user.browser
+    forget_token(user, served)
+    browser.run(f"{LEND_DURING_REFUSAL}({json.dumps(served.token)})")
+    browser.run(f"location.hash = '#/{path}'")
+    browser.until_text(text)
+    assert "need a token" not in browser.text()
 
 
 def test_a_mistake_in_the_text_marks_its_step_line_and_column_on_any_screen(user, served):

@@ -34,9 +34,12 @@ export class Requested {
 
 async function request(path, options) {
   if (options?.method === "POST") await tabsAsked;
-  const answer = await fetch(path, { ...options, headers: { ...options?.headers, ...(token() && { Authorization: `Bearer ${token()}` }) } }).catch(() => null);
+  const sentToken = token();
+  const answer = await fetch(path, { ...options, headers: { ...options?.headers, ...(sentToken && { Authorization: `Bearer ${sentToken}` }) } }).catch(() => null);
   if (answer?.ok) return answer;
   const told = await answer?.json().catch(() => null);
+  // A busy tab may lend its token while the request is in flight. A refused request has had no effect.
+  if (answer?.status === 403 && token() !== sentToken) return request(path, options);
   const text = told?.message ?? (answer ? `The server returned HTTP ${answer.status}.` : "The server is not responding.");
   throw Object.assign(new Error(text), { code: told?.code, reason: told?.reason, status: answer?.status ?? 0, fix: told?.fix ?? (answer ? "" : SILENT) });
 }
