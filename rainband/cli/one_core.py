@@ -36,3 +36,13 @@ def write_processes_command(file: str, options: Sequence[tuple[str, object]]) ->
         if value is not None:
             words += [flag, str(value)]
     return shlex.join(words)
+
+
+def write_cluster_command(file: str) -> str:
+    """Return the commands that run `file` on a cluster, for a run with --state, which --processes does not support."""
+    return f"rainband up --state DIR, and then rainband submit {shlex.quote(file)}"
+
+
+def write_arguments(arguments: Sequence[str]) -> str:
+    """Return the end of a command that passes `arguments` to a topology's function."""
+    return f" -- {shlex.join(arguments)}" if arguments else ""

@@ -75,6 +75,14 @@ def test_the_advice_for_a_local_run_keeps_its_options(monkeypatch):
     assert advice == "run: rainband local 'my job.py' --processes --for 60"
 
 
+@pytest.mark.parametrize(("state", "command"), [(None, "local job.py --processes"), ("saved", "submit job.py")])
+def test_the_advice_for_a_script_keeps_its_arguments(monkeypatch, state, command):
+    monkeypatch.setattr("sys.argv", ["job.py", "--input", "big orders"])
+    advice = local_run.advise_processes(object(), local_run.LocalOptions(state=state))
+    assert advice.startswith("take the script's arguments with def topology(args), then run: ")
+    assert advice.endswith(f"rainband {command} -- --input 'big orders'")
+
+
 def test_the_advice_for_a_query_keeps_its_tasks_and_options():
     flags = [("-n", 2), ("--secrets", "keys"), ("--config", None)]
     command = "rainband local {} --processes -n 2 --secrets keys"
