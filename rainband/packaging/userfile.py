@@ -61,7 +61,7 @@ def load_topology(file: str | Path, name: str = "topology", arguments: Sequence[
             value = _called_until_run(value, name, list(arguments), located)
             name += "()"
         elif arguments:
-            fix = "Remove the arguments after --"
+            fix = f"Take the arguments after -- with def {name}(args), or remove them"
             raise UsageError(f"'{name}' in {shown} is not a function, so it takes no arguments", fix)
     if isinstance(value, TopologyBuilder):
         value = runs.topologies.get(value, value)
