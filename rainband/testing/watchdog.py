@@ -88,14 +88,19 @@ class CallWatchdog:
         clock = SystemClock()
         standstill = Standstill(min(CHECK_S, self.limit_s / 4), clock.now())
         while not self._done.wait(standstill.step_s):
-            frames = frames_of(self._watched)
-            # While a debugger has stopped the program, the call must not be ended.
-            debugged = any(frame.f_code.co_filename.endswith(DEBUGGERS) for frame in frames)
-            seconds = standstill.look(object() if debugged else self._progress(), clock.now())
-            if seconds >= (AGAIN_S if self.report else self.limit_s):
-                self.report = self.report or self.describe(first_user_frame(frames), seconds)
-                standstill.seconds = 0.0
-                self._end_call()
+            if standstill.look(self._progress(), clock.now()) > 0.0:
+                self._check_call(standstill)
+
+    def _check_call(self, standstill: Standstill) -> None:
+        """End the call if it has taken too long. Frames keep their locals alive, so none outlives this check."""
+        frames = frames_of(self._watched)
+        # While a debugger has stopped the program, the call must not be ended.
+        if any(frame.f_code.co_filename.endswith(DEBUGGERS) for frame in frames):
+            standstill.seconds = 0.0
+        elif standstill.seconds >= (AGAIN_S if self.report else self.limit_s):
+            self.report = self.report or self.describe(first_user_frame(frames), standstill.seconds)
+            standstill.seconds = 0.0
+            self._end_call()
 
     def _progress(self) -> object:
         try:

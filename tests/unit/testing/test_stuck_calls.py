@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import signal
 import threading
+import weakref
 from collections.abc import Callable
 from typing import Any
 
@@ -14,7 +15,7 @@ from kit.parts import Numbers, Pass, Sink
 from rainband.errors import NotReached
 from rainband.local.supervisor import LocalSupervisor
 from rainband.testing import complete_topology, run_bolt
-from rainband.testing.watchdog import Standstill
+from rainband.testing.watchdog import CallWatchdog, Standstill
 from rainband.topology.builder import TopologyBuilder
 from rainband.topology.components import Bolt, Spout
 from rainband.topology.context import TopologyContext
@@ -179,6 +180,30 @@ def test_a_worker_may_end_while_the_watchdog_looks() -> None:
     host._used = slots
     found: list[Any] = [worker for _, worker in host.workers()]
     assert found == ["worker"]
+
+
+def test_the_watchdog_does_not_keep_the_locals_of_a_finished_call(monkeypatch):
+    """`map_with_state` counts references, and user code may rely on a finalizer."""
+    monkeypatch.setattr("rainband.testing.watchdog.CHECK_S", 0.001)
+    has_begun, has_looked, may_continue = threading.Event(), threading.Event(), threading.Event()
+    looks = []
+
+    def pause_after_three_looks():
+        looks.append(has_begun.is_set())
+        if sum(looks) > 3:
+            has_looked.set()
+            may_continue.wait()
+
+    def call():
+        local = set()
+        has_begun.set()
+        has_looked.wait()
+        return weakref.ref(local)
+
+    with CallWatchdog(60.0, pause_after_three_looks, lambda *_: ""):
+        survivor = call()()
+        may_continue.set()
+    assert survivor is None
 
 
 def test_signals_are_left_as_they_were() -> None:
