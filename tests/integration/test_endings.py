@@ -449,10 +449,12 @@ def test_an_ending_finishes_confirmed_rows_or_states_their_number(
     assert {source: lost[source] for source in spared} == dict.fromkeys(spared, 0)
     counts = re.findall(r"up to (\d[\d,]*) confirmed rows? (?:was|were) dropped", output)
     stated = int(counts[-1].replace(",", "")) if counts else 0
+    in_doubt = sum(map(int, re.findall(r"last write of (?:another )?(\d+) rows? was due", output.replace(",", ""))))
     total = sum(lost.values())
     if ending.rule == ALL:
-        assert stated == 0
+        assert stated == in_doubt == 0
     # The count is from a heartbeat, and includes rows that were about to be confirmed.
-    assert 0.8 * total - 5 <= stated <= 1.25 * total + job.unconfirmed_max * len(lost)
+    assert 0.8 * total - 5 <= stated + in_doubt
+    assert stated <= 1.25 * total + job.unconfirmed_max * len(lost)
     assert stated or not total
     assert {path.name for path in job.project.iterdir()} <= {job.file, "parts.py", "__pycache__"}
