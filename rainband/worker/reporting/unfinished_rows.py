@@ -49,7 +49,7 @@ def list_next_batches(wiring: Wiring) -> tuple[NextBatch, ...]:
         sink = local_task.runner.processor
         if local_task.component not in wiring.confirmed_bolts or not isinstance(sink, SinkProcessor):
             continue
-        if sink.written and not sink.failures and len(sink.batches) == 1 and sink.batches[0].number > sink.complete:
+        if not sink.failures and len(sink.batches) == 1 and sink.batches[0].number > sink.complete:
             batches.append(NextBatch(local_task.component, sink.batches[0].number, sink.batches[0].count))
     return tuple(batches)
 

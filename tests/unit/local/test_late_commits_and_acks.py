@@ -319,7 +319,7 @@ def test_dropping_state_waits_while_rows_move_and_shows_the_cost_of_not_waiting(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seconds", [3.1, 3.4, 3.7, 4.0])
+@pytest.mark.parametrize("seconds", [1.4, 3.1, 3.4, 3.7, 4.0])
 def test_a_kill_without_a_wait_does_not_count_the_batch_that_was_just_written(cluster, caplog, seconds):
     WORLD.rows = 100
     running = cluster.submit(build(Queue(), rate=10, **{"topology.checkpoint.interval.secs": 1}))
