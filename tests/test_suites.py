@@ -43,3 +43,14 @@ def test_the_weekly_workflow_has_a_job_for_each_suite(suites):
 def test_each_job_of_a_workflow_runs_something(path):
     jobs = yaml.safe_load(path.read_text())["jobs"]
     assert [name for name, job in jobs.items() if not job.keys() & {"steps", "uses"}] == []
+
+
+@pytest.mark.parametrize("lane", [0, 1], ids=["live", "held back"])
+def test_a_log_ends_with_the_names_of_the_failed_tests(suites, capfd, lane):
+    failure = "FAILED tests/test_shop.py::test_totals - assert 1 == 2"
+    lanes = [[suites["Stage"]("passing", "echo all is well")]]
+    lanes.insert(lane, [suites["Stage"]("failing", f"echo '{failure}'; echo '1 failed'; exit 1")])
+    assert not suites["run"]([lanes])
+    lines = capfd.readouterr().out.splitlines()
+    assert lines[-1] == failure
+    assert lines.count("all is well") == 1

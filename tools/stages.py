@@ -3,12 +3,17 @@
 from __future__ import annotations
 
 import os
+import re
 import subprocess
+import sys
 import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from threading import Lock
+
+POLL_S = 0.1
+FAILED_TEST = re.compile(r"^(?:FAILED|ERROR) \S+\.py.*", re.MULTILINE)
 
 
 @dataclass(frozen=True)
@@ -45,20 +50,26 @@ Step = list[Lane]
 def run_stage(stage: Stage, is_live: bool) -> Outcome:
     """Run one stage. Unless it is live, its output is held back, so that it does not mix with another's."""
     started = time.monotonic()
-    with tempfile.TemporaryFile("w+", errors="replace") as log:
-        output = None if is_live else log
+    with tempfile.NamedTemporaryFile() as log, open(log.name, errors="replace") as reader:
+        output = None if is_live and sys.stdout.isatty() else log  # a terminal keeps the colours
         process = subprocess.Popen(["sh", "-ec", stage.command], stdout=output, stderr=output)
-        _, status, usage = os.wait4(process.pid, 0)
+        # The log is a file, because a server that a test has left behind would keep a pipe open.
+        has_ended = 0
+        while not has_ended:
+            time.sleep(POLL_S)
+            has_ended, status, usage = os.wait4(process.pid, os.WNOHANG)
+            if is_live:
+                print(reader.read(), end="", flush=True)
         process.returncode = os.waitstatus_to_exitcode(status)
-        log.seek(0)
+        reader.seek(0)
         outcome = Outcome(
             name=stage.name,
             exit_code=process.returncode,
             wall_s=time.monotonic() - started,
             cpu_s=usage.ru_utime + usage.ru_stime,
-            output=log.read(),
+            output=reader.read(),
         )
-    if outcome.passed:
+    if outcome.passed and not is_live:
         print_output(outcome)
     return outcome
 
@@ -89,8 +100,10 @@ def run(steps: list[Step]) -> bool:
         if not passed:
             break
     # Failures come last, because a long log is often cut down to its end.
-    for outcome in outcomes:
-        if not outcome.passed:
-            print_output(outcome)
+    failures = [outcome for outcome in outcomes if not outcome.passed]
+    for outcome in failures:
+        print_output(outcome)
     print("", *outcomes, f"{'total':<31} {time.monotonic() - started:6.0f} s", sep="\n", flush=True)
+    for outcome in failures:
+        print(*FAILED_TEST.findall(outcome.output), sep="\n", flush=True)
     return passed
