@@ -454,7 +454,20 @@ def test_an_ending_finishes_confirmed_rows_or_states_their_number(
     if ending.rule == ALL:
         assert stated == in_doubt == 0
     # The count is from a heartbeat, and includes rows that were about to be confirmed.
-    assert 0.8 * total - 5 <= stated + in_doubt
-    assert stated <= 1.25 * total + job.unconfirmed_max * len(lost)
+    assert 0.8 * total - 5 <= stated <= 1.25 * total + job.unconfirmed_max * len(lost)
     assert stated or not total
     assert {path.name for path in job.project.iterdir()} <= {job.file, "parts.py", "__pycache__"}
+
+
+def test_a_kill_states_rows_that_were_confirmed_after_the_last_heartbeat(get_cluster, tmp_path):
+    webhook = SOURCES["webhook"]()
+    job = Job({"webhook": webhook}, tmp_path, is_down=False)
+    job.write()
+    address = get_cluster()._processes.cluster.address
+    assert call(job, "submit", job.file, "--nimbus", address)[0] == 0
+    with Client(address) as client:
+        running = client.topology(job.name)
+        webhook.feed(job)
+        running.kill(wait_s=0)
+    counts = re.findall(r"up to (\d+) confirmed rows were dropped", read_nimbus_log(job, get_cluster))
+    assert 0 < 0.8 * job.count_lost()["webhook"] <= sum(map(int, counts)) <= PUSHED

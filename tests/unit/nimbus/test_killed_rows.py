@@ -1,4 +1,4 @@
-"""What a kill states when a checkpoint is complete, but no heartbeat has shown that its batch was written."""
+"""What a kill states when the last checkpoint is newer than what the heartbeats show."""
 
 from types import SimpleNamespace
 
@@ -25,22 +25,29 @@ class Ledger(Sink):
         pass
 
 
-@pytest.mark.parametrize(("complete", "counts"), [(6, (157, 0)), (7, (102, 55))])
-def test_a_batch_that_was_due_is_in_doubt(complete, counts):
+def count(checkpoint_number, saved_rows, **heartbeat_fields):
+    """Return the dropped rows and those in doubt, for one worker whose heartbeat follows snapshot 7."""
     builder = TopologyBuilder("shop")
     builder.set_spout("orders", Queue(), config={"topology.spout.ack": "saved"})
     builder.set_bolt("ledger", Ledger()).shuffle_grouping("orders")
     entry = SimpleNamespace(plan=builder.create_topology().plan, slots=["slot"])
-    heartbeat = SimpleNamespace(
-        state=WorkerState.RUNNING,
-        tasks=["orders", "ledger"],
-        early_spouts=("orders",),
-        unfinished_rows={"ledger": 157},
-        next_batches=[NextBatch("ledger", checkpoint=7, rows=55)],
-    )
+    worker = {"tasks": ["orders", "ledger"], "early_spouts": ("orders",)}
+    heartbeat = SimpleNamespace(state=WorkerState.RUNNING, last_snapshot=7, **worker, **heartbeat_fields)
+    part = SimpleNamespace(unfinished_rows={"ledger": saved_rows}, **worker)
     reports = SimpleNamespace(beat=lambda slot: heartbeat)
-    dropped = count_dropped(reports, entry, SimpleNamespace(number=complete))
-    assert (dropped, count_in_doubt(reports, entry, dropped)) == counts
+    dropped = count_dropped(reports, entry, SimpleNamespace(number=checkpoint_number, parts=[part]))
+    return dropped, count_in_doubt(reports, entry, dropped)
+
+
+@pytest.mark.parametrize(("complete", "counts"), [(6, (157, 0)), (7, (102, 55))])
+def test_a_batch_that_was_due_is_in_doubt(complete, counts):
+    batches = [NextBatch("ledger", checkpoint=7, rows=55)]
+    assert count(complete, saved_rows=0, unfinished_rows={"ledger": 157}, next_batches=batches) == counts
+
+
+@pytest.mark.parametrize(("complete", "dropped"), [(7, 0), (8, 500)])
+def test_the_rows_of_a_checkpoint_count_unless_a_later_heartbeat_shows_them_finished(complete, dropped):
+    assert count(complete, saved_rows=500, unfinished_rows={}, next_batches=[]) == (dropped, 0)
 
 
 def test_rows_in_doubt_are_stated_with_and_without_dropped_rows():
