@@ -21,6 +21,8 @@ UNUSED_FEATURES = (
     "WebUIOmniboxPopup", "WebUIOmniboxAimPopup", "InitialWebUI", "WebUIReloadButton", "PreloadTopChromeWebUI",
     "SpareRendererForSitePerProcess", "Translate", "OptimizationHints", "MediaRouter",
     "BackForwardCache", "ProactivelySwapBrowsingInstance", "RenderDocument",
+    # A page's icon may be fetched after `open` has left for about:blank, from which these would refuse loopback.
+    "LocalNetworkAccessChecks", "BlockInsecurePrivateNetworkRequests",
 )  # fmt: skip
 
 
