@@ -18,7 +18,8 @@ from rainband.connectors.description import Connector, Option
 from rainband.connectors.registry import connector_named, usable_connectors
 from rainband.editor.fields import Field, FieldKind, Form
 from rainband.editor.option_help import HELP
-from rainband.editor.wording import GROUPS, OF_CONNECTORS, OF_FORMATS, OFFERED, SHARED, plain_label
+from rainband.editor.option_values import LEFT_OUT, OFFERED, OFFERED_BY_FORMATS, offered_formats
+from rainband.editor.wording import GROUPS, OF_CONNECTORS, OF_FORMATS, OF_KEYS, SHARED, plain_label
 from rainband.sql.connectors import DELIVERIES, FORMAT_OPTIONS, FORMATS, FROM_COLUMNS, OWN_OPTIONS, arguments_of
 
 OPTION = "option."  # begins the names of the fields that stand for options
@@ -37,12 +38,20 @@ OF_SQL: dict[str, tuple[FieldKind, str]] = {
     "parallelism": ("number", ""),
     "state_name": ("text", ""),
 }
+KINDS_BY_TYPE: dict[str, FieldKind] = {
+    "bool": "flag",
+    **dict.fromkeys(("int", "float", "Seconds", "timedelta"), "number"),
+    **dict.fromkeys(("Sequence", "list", "tuple"), "list"),
+    **dict.fromkeys(("Mapping", "dict"), "pairs"),
+}
 ONLY_FOR_WRITING = ("delete_if", "truncate_if", "owns_table", "vectors", "wal")
+ONLY_FOR_READING = ("each", "envelope")
 COLUMNS = Field(
     "columns", "Columns", "rows", "A type may also be a formula, such as `AS epoch_ms(millis)`.", "Add a column",
     fields=(Field("name", "Name", placeholder="name"), Field("type", "Type", "sql", placeholder="type", choices=TYPES)),
 )  # fmt: skip
 KEY = Field("key", "Key", "columns", "A row replaces the earlier row with the same key.", of="")
+ORDERED = Field(f"{OPTION}ordered", OF_KEYS["ordered"].label, "flag", OF_KEYS["ordered"].help, "true", is_rare=True)
 KEY_OF_CHANGES = "An update replaces the row with its key. Without a key, each change is a row, with its type in `op`."
 KEY_OF_COMMITS = "With a key, it follows updates and deletions too. Without one, it stops at the first of them."
 EVENT_TIME = (
@@ -107,7 +116,7 @@ def _sink_fields(name: str, kind: type) -> tuple[Field, ...]:
         Field("input", "Input", "input", when={"_is_plain": ()}),
         Field("query", "Rows to write", "query", when={"query": ()}),
         *_options(name, kind, "sink"),
-        *[KEY] * ("key" in arguments_of(kind)),
+        *([KEY, ORDERED] if "key" in arguments_of(kind) else []),
         replace(COLUMNS, help="If you list none, the table has the columns of its input.", is_rare=True),
     )
 
@@ -119,16 +128,7 @@ def _options(name: str, kind: type, side: str) -> list[Field]:
         outer = dict.fromkeys(list(arguments_of(kind))[:1], connector.named)
     fields = {outer.get(field.name, field.name): field for field in _parameters(kind)}
     if "format" in fields:
-        choices = ("", *FORMATS, *["debezium"] * (side == "source"))
-        fields["format"] = Field("format", "", "choice", choices=choices, placeholder="automatic")
-        for format_name, format_class in FORMATS.items():
-            for field in _parameters(format_class):
-                option = FORMAT_OPTIONS.get(field.name, field.name)
-                known = fields.setdefault(option, replace(field, when={f"{OPTION}format": ()}))
-                is_shared = format_name == "json" and side == "source" and option.startswith("registry")
-                names = (format_name, "debezium") if is_shared else (format_name,)
-                when = {key: (*formats, *names) for key, formats in known.when.items()}
-                fields[option] = replace(known, when=when)
+        _add_format_fields(fields, offered_formats(name, kind, side), side)
     roles = {"", "sink"} if side == "sink" else {"", *[role for role in ("spout", "table") if getattr(connector, role)]}
     for option, (field_kind, role) in OF_SQL.items():
         if role in roles:
@@ -144,8 +144,24 @@ def _options(name: str, kind: type, side: str) -> list[Field]:
     return [
         _worded(name, option, fields[option], described.get(option), is_rare=option not in usual)
         for option in dict.fromkeys([*usual, *fields])
-        if option in fields
+        if option in fields and option not in LEFT_OUT.get((name, side), ())
     ]
+
+
+def _add_format_fields(fields: dict[str, Field], formats: list[str], side: str) -> None:
+    """Add the choice of a format, and the options of each, which are shown once it is chosen."""
+    choices = ("", *formats, "debezium") if side == "source" else ("", *formats)
+    fields["format"] = Field("format", "", "choice", choices=choices, placeholder="automatic")
+    for format_name in formats:
+        for field in _parameters(FORMATS[format_name]):
+            option = FORMAT_OPTIONS.get(field.name, field.name)
+            if side == "sink" and option in ONLY_FOR_READING:
+                continue
+            known = fields.setdefault(option, replace(field, when={f"{OPTION}format": ()}))
+            is_shared = format_name == "json" and side == "source" and option.startswith("registry")
+            names = (format_name, "debezium") if is_shared else (format_name,)
+            when = {key: (*earlier, *names) for key, earlier in known.when.items()}
+            fields[option] = replace(known, when=when)
 
 
 def _worded(connector: str, option: str, field: Field, words: Option | None, is_rare: bool) -> Field:
@@ -153,7 +169,8 @@ def _worded(connector: str, option: str, field: Field, words: Option | None, is_
     if words is None:
         shared = SHARED.get(option, Option(plain_label(option)))
         words = Option(shared.label, shared.help or HELP.get(connector, {}).get(option, field.help))
-    field = replace(field, **OFFERED.get((connector, option), {}))
+    offered = OFFERED_BY_FORMATS.get(option) if field.when else OFFERED.get((connector, option))
+    field = replace(field, **(offered or {}))
     return replace(field, name=OPTION + option, label=words.label, help=words.help, is_rare=is_rare)
 
 
@@ -164,7 +181,8 @@ def _parameters(kind: type) -> Iterator[Field]:
             default, is_required = parameter.default, parameter.default is parameter.empty
             shown = "" if is_required or default in (None, "", ()) else _shown(default)
             text = " ".join([sentence for sentence in sentences if re.search(rf"`{name}\b", sentence)][:2])
-            yield Field(name, "", _kind_of(str(parameter.annotation)), text, shown, is_required=is_required)
+            field = _field_for(name, str(parameter.annotation))
+            yield replace(field, help=text, placeholder=shown, is_required=is_required)
 
 
 def _documented(kind: type) -> list[str]:
@@ -185,14 +203,13 @@ def _shown(default: Any) -> str:
     )
 
 
-def _kind_of(annotation: str) -> FieldKind:
-    """By the first type that it allows."""
-    first = re.sub(r"^<class '|^(collections\.abc|typing)\.", "", annotation)
-    kinds: dict[str, FieldKind] = {
-        "bool": "flag",
-        "int": "number",
-        "float": "number",
-        "Sequence": "list",
-        "Mapping": "pairs",
-    }
-    return kinds.get(re.split(r"\W", first)[0], "text")
+def _field_for(name: str, annotation: str) -> Field:
+    """Return a field for the first type that an annotation allows. A `Literal` of strings gives a list of choices."""
+    bare = re.sub(r"<class '|\b(collections\.abc|typing|datetime)\.|\b(Optional|Union)\[|^None \| ", "", annotation)
+    types = [re.split(r"\W", part)[0] for part in re.split(r" \| |, ", bare)]
+    if types[0] == "Literal" and (choices := re.findall(r"'([^']+)'", bare)):
+        return Field(name, "", "choice", choices=("", *choices))
+    kind = KINDS_BY_TYPE.get(types[0], "text")
+    if kind in ("text", "number") and "str" in types and {"int", "float"} & set(types):
+        kind = "text_or_number"
+    return Field(name, "", kind)

@@ -10,8 +10,8 @@ Values = dict[str, Any]
 """The contents of a form, by field. Names that begin with an underscore keep details of the text, and are not shown."""
 
 FieldKind = Literal[
-    "text", "number", "flag", "choice", "duration", "list", "pairs", "sql", "query", "input", "inputs", "column",
-    "columns", "rows",
+    "text", "number", "text_or_number", "flag", "choice", "duration", "list", "pairs", "sql", "query", "input",
+    "inputs", "column", "columns", "rows",
 ]  # fmt: skip
 
 

@@ -22,26 +22,19 @@ LEASES = {
 }
 SILENCE = "Receiving nothing for this long counts as a failure."
 
-
-def _metadata(*names: str) -> str:
-    return f"Any of {', '.join(f'`{name}`' for name in names[:-1])} and `{names[-1]}`. Add each as a column too."
-
-
 HELP = {
     "cassandra": TABLE,
     "clickhouse": TABLE,
     "delta": {**LAKE, "settings": "Storage options for `deltalake`.", "partition_by": "Column names."},
     "http": {**WEB, "refusals": "The status codes that reject a row. Such rows are isolated and dead-lettered."},
-    "iceberg": {**LAKE, "catalog": "The name of the catalog.", "settings": "Additional PyIceberg properties."},
+    "iceberg": {**LAKE, "settings": "Additional PyIceberg properties."},
     "kinesis": {
         "endpoint": "Overrides the default endpoint of the region.",
-        "metadata": _metadata("partition_key", "shard", "sequence_number", "timestamp"),
         "poll_s": "How often a shard without a backlog is polled.",
         "keep_misplaced": "Keeps aggregated records whose keys belong to another shard.",
     },
     "mongodb": {
         **TABLE,
-        "metadata": _metadata("table", "_id", "before", "timestamp"),
         "snapshot": "Reads the existing documents first.",
         "exact_values": "Keeps ObjectIds and other BSON types as values that only a MongoDB sink understands.",
         "document_field": "The document consists of the object in this column, plus the key.",
@@ -49,34 +42,29 @@ HELP = {
         "longs": "Integers in these columns are always stored as 64-bit values.",
     },
     "mqtt": {
-        "metadata": _metadata("topic", "qos", "retain"),
         "client_id": "Identifies the session. With several tasks, each appends its index.",
         "session_s": "How long the broker keeps the session while the source is disconnected.",
         "in_flight": "The maximum number of unacknowledged messages.",
-        "version": "`5` or `3.1.1`. With `3.1.1`, the broker's own settings limit sessions and messages in flight.",
+        "version": "With `3.1.1`, the broker's own settings limit sessions and messages in flight.",
         "retain": "The broker keeps the last message on each topic.",
     },
     "pubsub": {
         **LEASES,
         "endpoint": "Overrides Google's endpoint. With `http://`, it is an emulator.",
-        "metadata": _metadata("message_id", "attributes", "ordering_key", "receive_count", "timestamp"),
         "ordered": "Processes the messages with the same ordering key in order.",
     },
     "pulsar": {
         "in_flight": LEASES["in_flight"],
-        "metadata": _metadata("message_id", "key", "properties", "topic", "timestamp", "event_timestamp"),
         "max_bytes": "The topic's own size limit, if it has one. Larger rows are dead-lettered.",
         "ordered": "Processes the messages with the same key in order.",
         "start": "Where a new subscription begins.",
         "subscription_type": "With `exclusive`, each partition has one task, which keeps each key in order.",
     },
     "rabbitmq": {
-        "metadata": _metadata("routing_key", "exchange", "redelivered", "headers", "message_id", "timestamp"),
         "prefetch": "The maximum number of unacknowledged messages per task.",
     },
     "redis": {
         "field": "With a format, this field of an entry holds the whole encoded row.",
-        "metadata": _metadata("entry_id", "stream", "timestamp"),
         "start": "`earliest`, `latest`, a time, or an entry ID to start after.",
         "maxlen": "The stream is trimmed to about this many entries.",
         "owns_table": "Deletes the existing hashes on first start.",
@@ -86,26 +74,22 @@ HELP = {
     "sqs": {
         **LEASES,
         "endpoint": "Overrides the default endpoint of the region.",
-        "metadata": _metadata("message_id", "attributes", "group", "receive_count", "timestamp"),
         "unwrap": "`sns` reads the payloads of SNS notifications, and `s3` one row per object event.",
     },
     "sse": {
         **WEB,
         "event": "The event types to read. The default is all.",
-        "metadata": _metadata("event", "event_id"),
         "timeout_s": SILENCE,
         "max_bytes": "A larger event is dead-lettered.",
     },
     "stomp": {
         **LEASES,
         "lease_s": "Only limits the pauses between retries. The broker holds a message until the connection ends.",
-        "metadata": _metadata("message_id", "headers", "timestamp"),
         "ordered": "Processes the messages with the same `JMSXGroupID` in order.",
         "exclusive": "Subscribes only once, for a queue that serves only one consumer.",
         "read_empty": "Reads messages without a body as empty. The content of a `MapMessage` is then lost.",
     },
     "webhook": {
-        "metadata": _metadata("headers", "query", "timestamp"),
         "max_bytes": "The maximum size of a request body.",
         "in_flight": "While this many requests are pending, further ones get status 429.",
     },

@@ -127,7 +127,7 @@ def _constant(name: str, value: str, kind: str) -> str:
     if without_passwords(value) != value or any(equals and CREDENTIAL.search(key) for key, equals, _ in pairs):
         fix = "Put the whole value into a secret, and enter its name under secret"
         raise UsageError(f"the option {name} contains a password, which must not go into the file", fix)
-    if kind == "number":
+    if kind == "number" or (kind == "text_or_number" and NUMBER.fullmatch(value.strip())):
         return number_of(value, name)
     if kind == "flag":
         return "true" if value == "true" else "false"

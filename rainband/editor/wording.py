@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from rainband.connectors.description import Option
-from rainband.sources.generated import EXAMPLES, RATE
 
 # In the order of the menu. Any other connector is among the databases if it has tables, and else under "Others".
 GROUPS = {
@@ -25,6 +22,7 @@ SHARED = {
     "url": Option("Address"),
     "secret": Option("Secret", "The name of a file in the `--secrets` folder. Passwords are never stored in the flow."),
     "format": Option("Format"),
+    "metadata": Option("Metadata", "Add each as a column too."),
     "tls": Option("TLS files", "Paths on the worker hosts, one per line: `ca=`, `cert=` and `key=`."),
     "cache_s": Option("Look up by key and cache for (seconds)", "For a large or updating table."),
     "cache_rows": Option("Maximum cached lookups"),
@@ -39,9 +37,14 @@ SHARED = {
     "parallelism": Option("Parallelism", "The number of parallel tasks."),
     "state_name": Option("State name", "A running flow keeps its state and positions under this name."),
 }
+# The options of all sinks that have a key.
+OF_KEYS = {
+    "ordered": Option("Keep the rows of a key in order", "The newest row of a key wins. If each key has only one row, "
+                      "turn this off to save a sort."),
+}
 OF_FORMATS = {
     "times": Option("Timestamp format", "`iso` for text, or `ms` for milliseconds since 1970."),
-    "each": Option("Array of rows", "For reading: a path such as `data.events`, or `$` for the message itself."),
+    "each": Option("Array of rows", "A path such as `data.events`, or `$` for the message itself."),
     "envelope": Option("Envelope fields", "The keys beside that array to add to each row."),
     "registry": Option("Schema registry URL"),
     "registry_secret": Option("Schema registry secret", "The name of a secret that contains `USER:PASSWORD`."),
@@ -49,11 +52,11 @@ OF_FORMATS = {
     "schema": Option("Schema", "The schema that a sink writes, and registers if there is a registry."),
     "delimiter": Option("Delimiter", "Such as `;`, or `\\t` for a tab."),
     "header": Option("First line is a header", "Otherwise, columns are matched by position."),
-    "decimal": Option("Decimal separator", "A point or a comma."),
+    "decimal": Option("Decimal separator"),
     "day_first": Option("Day-first dates", "Reads 03/04/2026 as 3 April."),
     "time_format": Option("Time format", "A Python `strptime` format, such as `%d.%m.%Y %H:%M`."),
     "escape_formulas": Option("Escape formulas", "Stops spreadsheets from evaluating text that starts with `=`."),
-    "compression": Option("Compression", "Such as `zstd`, `snappy` or `gzip`."),
+    "compression": Option("Compression"),
 }
 # The further options of some connectors.
 OF_DATABASES = {
@@ -89,9 +92,7 @@ OF_CONNECTORS = {
         "roll_bytes": Option("Start a new file at (bytes)"),
     },
     "kafka": {
-        "metadata": Option("Metadata", "Any of `key`, `headers`, `topic`, `partition`, `offset` and `timestamp`. "
-                           "Add each as a column too."),
-        "end": Option("End at", "The source finishes before the first message from this time on."),
+        "end": Option("End at (seconds since 1970)", "The source finishes before the first message from then on."),
         "tombstones": Option("Read tombstones", "Their columns are NULL. In a keyed table, they delete the row."),
         "group": Option("Consumer group", "Offsets are committed to it, so that Kafka's own tools show the lag."),
         "settings": Option("Client settings", "librdkafka settings, such as `security.protocol=SASL_SSL`."),
@@ -108,11 +109,9 @@ OF_CONNECTORS = {
         "subjects": Option("Subjects", "Read only these, such as `orders.eu.>`. Each can have a task of its own."),
         "start": Option("Begin at", "`earliest`, `latest`, or a time such as `2026-03-01T09:00Z`."),
         "credentials": Option("Credentials file", "The path of a `.creds` file on the worker hosts."),
-        "metadata": Option("Metadata", "Any of `subject`, `sequence`, `timestamp` and `headers`. "
-                           "Add each as a column too."),
     },
     "delta": OF_LAKES,
-    "iceberg": OF_LAKES,
+    "iceberg": {**OF_LAKES, "catalog": Option("Catalog name", "Readers of a SQL catalog must use the same name.")},
     "opensearch": OF_DATABASES,
     "elasticsearch": OF_DATABASES,
     "postgres": OF_DATABASES,
@@ -120,12 +119,10 @@ OF_CONNECTORS = {
     "sql": {**OF_DATABASES, "poll_s": Option("Poll every (seconds)", "For a query with an increasing column.")},
     "mysql-changes": {
         "snapshot": Option("Start with a snapshot of the table", "Otherwise only later changes are read."),
-        "metadata": Option("Metadata", "Any of `table`, `before`, `gtid` and `timestamp`. Add each as a column too."),
         "op_field": Option("Operation column", "Choose another name if the table has its own `op`."),
     },
     "postgres-changes": {
         "snapshot": Option("Start with a snapshot of the table", "Otherwise only later changes are read."),
-        "metadata": Option("Metadata", "Any of `table`, `before`, `lsn` and `timestamp`. Add each as a column too."),
         "slot": Option("Replication slot", "Created if missing. The default is `rainband_FLOW_STEP`."),
         "publication": Option("Publication", "Created if missing. The default is the name of the slot."),
         "fetch_unchanged": Option("Fetch unchanged large values", "PostgreSQL omits them when it logs an update."),
@@ -135,14 +132,6 @@ OF_CONNECTORS = {
     },
 }
 # fmt: on
-OFFERED: dict[tuple[str, str], dict[str, Any]] = {
-    ("delta", "as_of"): {"kind": "text"},
-    ("iceberg", "as_of"): {"kind": "text"},
-    ("generated", "example"): {"kind": "choice", "choices": (*EXAMPLES, ""), "placeholder": "my own columns"},
-    ("generated", "rate"): {"placeholder": str(RATE)},
-    ("kafka", "start"): {"choices": ("earliest", "latest", "committed")},
-}
-"""What a field offers, where the signature of its class does not show that."""
 
 
 def plain_label(option: str) -> str:

@@ -47,8 +47,11 @@ function chips(field, chosen, set, choices, labelOf = (one) => one) {
 }
 
 const CONTROLS = {
-  text: line, number: line, sql: line,
-  list: (field, ...rest) => line({ ...field, placeholder: field.placeholder || "one, two" }, ...rest),
+  text: line, number: line, text_or_number: line, sql: line,
+  list(field, value, set, around) {
+    if (!field.choices.length) return line({ ...field, placeholder: field.placeholder || "one, two" }, value, set, around);
+    return chips(field, value ? value.split(", ") : [], (chosen) => set(chosen.join(", ")), field.choices);
+  },
   flag: (field, value, set) => h("input", { type: "checkbox", ...named(field), checked: (value || field.placeholder) === "true",
     onchange: ({ target }) => set(String(target.checked) === field.placeholder ? "" : String(target.checked)) }),
   pairs: (field, value, set) => h("textarea", { ...typed(field, value, set), rows: 2, class: "code", placeholder: "name=value" }),

@@ -288,7 +288,8 @@ def test_the_common_connectors_have_written_words_for_every_option(name):
         fields = connector_forms()[name, side].fields if (name, side) in connector_forms() else ()
         options = [one.name.removeprefix(OPTION) for one in fields if one.name.startswith(OPTION)]
         assert options[: len(described)] == list(described)
-        assert set(options) <= {*described, *wording.SHARED, *wording.OF_FORMATS, *wording.OF_CONNECTORS[name]}
+        shared = {*wording.SHARED, *wording.OF_FORMATS, *wording.OF_KEYS}
+        assert set(options) <= {*described, *shared, *wording.OF_CONNECTORS[name]}
         assert sum([not one.is_rare for one in fields]) <= 7
 
 
