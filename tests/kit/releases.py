@@ -34,9 +34,8 @@ RELEASES = [
     "3b20fa50",
     "36bfd19d",
     "75fae79f",
+    "13764e76",
 ]
-# The defaults that have changed on purpose. Each accepts everything that the old one did.
-RAISED_LIMITS = {("rainband.sources.WebhookSpout.__init__", "max_bytes=1048576"): "max_bytes=16777216"}
 
 
 def parse(text):
@@ -46,7 +45,7 @@ def parse(text):
 def breaks(before, now):
     for name, facts in before.items():
         if name in now:
-            lost = {fact for fact in facts - now[name] if RAISED_LIMITS.get((name, fact)) not in now[name]}
+            lost = facts - now[name]
             yield from (f"{name} has lost {fact}" for fact in lost if not fact.startswith("needs "))
             yield from (f"{name} now {fact}" for fact in now[name] - facts if fact.startswith("needs "))
         elif not name.startswith("pickled "):  # a class may move, as long as its old path resolves
