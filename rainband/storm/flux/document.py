@@ -14,7 +14,7 @@ from rainband.config.text import decode_text
 
 ALIASED_MAX = 1_000_000
 PLACEHOLDER = re.compile(r"\$\{([^{}\[\s]+)(?:\[(\d+)\])?\}")
-PROPERTY = re.compile(r"^[ \t]*([^#!\s=:][^\s=:]*)[ \t]*[=:]?[ \t]*(.*?)\r?$", re.MULTILINE)
+PROPERTY = re.compile(r"^[ \t]*([^#!\s=:][^\s=:]*)[ \t]*[=:]?[ \t]*(.*)$", re.MULTILINE)
 FILL = "Give values with --filter FILE, or --env-filter for ${ENV-NAME}"
 Arguments = list[Any] | dict[str, Any] | None
 
@@ -130,7 +130,8 @@ def read_properties(file: Path) -> dict[str, str]:
     def unescaped(match: re.Match[str]) -> str:
         return chr(int(match[1][1:], 16)) if len(match[1]) > 1 else {"n": "\n", "t": "\t"}.get(match[1], match[1])
 
-    text = re.sub(r"(?<!\\)\\\r?\n[ \t]*", "", _text_of(file))
+    text = re.sub(r"\r\n?", "\n", _text_of(file))  # in Java, CR alone also ends a line
+    text = re.sub(r"(?<!\\)\\\n[ \t]*", "", text)
     return {key: re.sub(r"\\(u[0-9a-fA-F]{4}|.)", unescaped, value) for key, value in PROPERTY.findall(text)}
 
 

@@ -8,6 +8,7 @@ from rainband import InvalidConfig, InvalidTopology, load_flux
 from rainband.cli.main import run
 from rainband.config.storm import file_settings
 from rainband.storm import export_storm
+from rainband.storm.flux.document import read_properties
 
 JOB = """
 includes: [{file: parts.yaml}]
@@ -119,3 +120,10 @@ def test_a_script_that_is_not_there_points_to_resources(tmp_path):
 def test_all_unknown_settings_are_named_at_once():
     with pytest.raises(InvalidConfig, match=r"new\.one.*new\.two"):
         file_settings({"new.one": 1, "new.two": 2}, "storm.yaml")
+
+
+@pytest.mark.parametrize("ending", ["\n", "\r\n", "\r"])
+def test_properties_are_read_with_any_line_ending(ending, tmp_path):
+    lines = ["# for development", "colour = red", "hosts: a, \\", "   b", "empty=", "last=1", ""]
+    (tmp_path / "dev").write_bytes(ending.join(lines).encode())
+    assert read_properties(tmp_path / "dev") == {"colour": "red", "hosts": "a, b", "empty": "", "last": "1"}
