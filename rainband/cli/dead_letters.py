@@ -120,7 +120,9 @@ def list_letters(
         return
     advice = advice_for_all(running, component) if late else []
     now = running.statistics()
-    if stored.kept and not late:
+    if late:
+        advice += advise_on_missed_windows(now, component)
+    elif stored.kept:
         advice = advise_on_stored(now, {group.component for group in stored.groups})
     components = now.components.values()
     unadvised = [bolt.component for bolt in components if bolt.got_replays or bolt.needs_event_time]
@@ -138,6 +140,14 @@ def advise_on_stored(now: Statistics, components: Collection[str]) -> list[str]:
     if repair is None or (repair.components and components and not is_blamed):
         return []
     return [labelled(choose_next_step(now, is_replaced=True).advice, now)]
+
+
+def advise_on_missed_windows(now: Statistics, component: str | None) -> list[str]:
+    """Return how to repair the windows, if replayed rows may be among the late ones."""
+    bolts = [bolt for name, bolt in now.components.items() if component in (None, name)]
+    if now.window_repair is None or not any(bolt.late and bolt.got_replays for bolt in bolts):
+        return []
+    return [labelled(now.window_repair.advice, now)]
 
 
 def advice_for_all(running: Running, component: str | None) -> list[str]:

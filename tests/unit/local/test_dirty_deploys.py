@@ -197,7 +197,7 @@ def test_advice_names_the_window_and_not_the_step_that_aggregates_for_it(cluster
     numbers = rows.map(lambda row: {**row, "n": int(row["n"])}, name="parse", gives_up_on=(ValueError,))
     numbers.key_by("k").window(Sliding(60, 30), lateness_s=0).sum("n", name="sums", parallelism=2).write(PrintSink())
     now = cluster.submit(builder.create_topology()).wait_until(lambda now: now.dead_letters, 30)
-    assert now.window_repair.advice.endswith("stay incomplete in `sums`.")
+    assert "stay incomplete in `sums`. " in now.window_repair.advice
 
 
 @pytest.mark.parametrize(("every", "verdict"), [(100, "degraded"), (1, "failing")])

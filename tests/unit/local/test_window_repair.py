@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from rainband import Bolt, LocalCluster, ReliableSpout, Sink, State, TopologyBuilder, Tumbling, WindowedBolt
-from rainband.cli.dead_letters import replay_letters
+from rainband.cli.dead_letters import list_letters, replay_letters
 from rainband.cli.deploy_checks import point_to_rollback
 from rainband.metrics.new_errors import Blame, Deploy, fingerprints_of
 from rainband.nimbus.deploys.caused_letters import find_caused_letters
@@ -218,6 +218,35 @@ def test_no_rollback_is_advised_if_it_cannot_help(old, new, kept, reason):
     repair = advise_repair(entry, Blame(1, 2, 50, ()), {"views"})
     assert repair.rollback_to == 0
     assert reason in repair.advice
+    assert ("--drop-state" in repair.advice) == ("spout" not in new)
+
+
+@pytest.mark.parametrize("spout", [Feed, Slot, Undated])
+def test_starting_over_is_not_advised_if_the_rows_would_not_return(spout):
+    advice = advise_repair(SimpleNamespace(plan=ads(spout=spout).plan), None, {"views"}).advice
+    assert "cannot be recomputed" in advice
+    assert "--drop-state" not in advice
+
+
+@pytest.mark.slow
+def test_bad_rows_without_a_bad_deploy_are_repaired_by_starting_over(job, capsys):
+    job.deploy(KeyError, every=10)
+    job.deploy(seconds=2)
+    before = job.advice()
+    assert replay_letters(job.running, "parse", yes=False, as_json=False, out_of_order=False) == 0
+    warning = capsys.readouterr().err
+    job.cluster.advance(3)
+    after = job.advice()
+    list_letters(job.running, late=True, component=None, limit=0, newest=False, as_json=False)
+    for advice in (before, warning, after, capsys.readouterr().out):
+        assert advice.count("--drop-state '*'") == 1
+        assert "deletes all state" in advice
+        assert "duplicates: `archive`." in advice
+    assert "replay the dead letters" in before
+    assert "replay the dead letters" not in after
+    assert job.wrong_windows()
+    job.deploy(drop_state=["*"])
+    job.running.wait_until(lambda now: not job.wrong_windows(), timeout_s=20)
 
 
 def find_caused(entry, errors, tallies, uptime_s=5.0, earlier_bugs=frozenset()):
