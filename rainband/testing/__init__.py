@@ -2,7 +2,7 @@
 
 How it works. `complete_topology` submits a topology to a LocalCluster with a virtual clock, and lets time pass until
 the topology is drained. `run_topology` does the same, with stand-ins for its sinks and external inputs. `run_bolt` does
-it with a topology of two components: a spout that emits the given rows, and the bolt instance under test.
+it with the bolt instance under test, and a spout for each of its inputs (`bolt_inputs`).
 `drive_topology` has stand-ins too, but its input never ends: the test sends rows and moves time, step by step.
 `plugin` gives pytest the fixtures `local_cluster` and `virtual_cluster`.
 

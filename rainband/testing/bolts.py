@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
 from rainband.config.settings import Config
 from rainband.durations import Seconds, in_seconds, timedeltas_in_seconds
 from rainband.errors import InvalidTopology, StateRefused
-from rainband.groupings.specs import FIELDS, GLOBAL, SHUFFLE
 from rainband.local.cluster import LocalCluster, LocalRunning
 from rainband.local.engine import Engine
-from rainband.models import values_by_field
 from rainband.state.binding import unbind_tables
+from rainband.testing.bolt_inputs import BoltInput, read_inputs
 from rainband.testing.completion import (
     CHECK_S,
     ERRORS_MAX,
@@ -26,7 +25,7 @@ from rainband.testing.completion import (
 )
 from rainband.topology import inspection
 from rainband.topology.builder import streams_of
-from rainband.topology.components import WAITING_RUNTIME, Bolt, Spout, StatefulBolt, operator_of, overrides
+from rainband.topology.components import WAITING_RUNTIME, Bolt, Spout, operator_of, overrides
 from rainband.topology.declared import Declaration, DeclaredComponent, Snapshot, Subscription
 from rainband.topology.event_times import EventTime
 from rainband.topology.graph import Topology
@@ -78,12 +77,12 @@ class BoltRun(list[tuple[Any, ...]]):
 
 def run_bolt(
     bolt: Bolt,
-    rows: Sequence[object],
+    rows: Sequence[object] | Mapping[Any, Sequence[object]],
     *,
-    fields: Sequence[str] | None = None,
+    fields: Sequence[str] | Mapping[Any, Sequence[str]] | None = None,
     component: str = "source",
-    key: Sequence[str] | None = None,
-    event_time: str | EventTime | Callable[..., object] | None = None,
+    key: Sequence[str] | Mapping[Any, Sequence[str]] | None = None,
+    event_time: str | EventTime | Callable[..., object] | Mapping[Any, Any] | None = None,
     ticks: int = 0,
     config: Mapping[str, object] | None = None,
     timeout_s: Seconds = TIMEOUT_S,
@@ -98,6 +97,10 @@ def run_bolt(
     Rows are dicts, models, or lists of values with the given `fields` (by default value0, value1 ...). A field that
     only some dicts have is None in the others. For a StatefulBolt, `key` names the key fields (without it, the key is
     `()`), and `event_time` names the field that holds the event time.
+
+    For several inputs, as in a join, `rows` is a dict from each component, or (component, stream) pair, to its rows.
+    A stateful bolt gets them merged by event time, or else in turns. `fields`, `key` and `event_time` apply to all
+    inputs, unless they are dicts too. An input that such a `key` leaves out is broadcast, as by `all_grouping`.
 
     The bolt runs in virtual time. The calls are `prepare`, `execute` for each row, `tick` (`ticks` times), `on_end` and
     `cleanup`. Returns what the bolt emitted on its default stream.
@@ -114,26 +117,28 @@ def run_bolt(
     timeout_s = in_seconds(timeout_s)
     if isinstance(bolt, Bolt):
         vars(bolt).update(timedeltas_in_seconds(bolt))  # in place, because the caller looks at this instance
-    table, fields = tabulate_rows(rows, fields)
-    topology = topology_around(bolt, table, fields, component, config or {}, key, event_time)
-    source = topology.load(component)
-    assert isinstance(source, TickedRows)
-    source.ticking = ticks > 0
+    inputs = read_inputs(bolt, rows if isinstance(rows, Mapping) else {component: rows}, fields, key, event_time)
+    topology = topology_around(bolt, inputs, config or {})
+    sources: dict[str, Any] = {each.subscription.source: topology.load(each.subscription.source) for each in inputs}
+    for source in sources.values():
+        source.ticking = ticks > 0
     with trial_cluster(
         timeout_s, seed=seed, raise_errors=raise_errors, check_values=check_values, secrets=secrets, burst=burst
     ) as (cluster, watch):
         try:
-            cluster.do(lambda engine: engine.submit(topology, {component: source, BOLT: bolt}.__getitem__))
+            cluster.do(lambda engine: engine.submit(topology, {**sources, BOLT: bolt}.__getitem__))
             running = LocalRunning(cluster, topology.name)
-            if source.ticking:
-                wait(cluster, watch, running, timeout_s, partial(is_executed, source, running.summary().topology_id))
+            if ticks > 0:
+                topology_id = running.summary().topology_id
+                wait(cluster, watch, running, timeout_s, partial(is_executed, sources.values(), topology_id))
                 run_ticks(cluster, running, ticks)
-                source.ticking = False
+                for source in sources.values():
+                    source.ticking = False
             completed = run_to_end(cluster, watch, running, timeout_s)
         except StateRefused as error:
             if "shared state" not in error.message:
                 raise
-            fix = "run_bolt cannot broadcast. Test it with run_topology, in a topology that has an all_grouping"
+            fix = 'To broadcast an input, pass {"rules": [...], "rows": [...]} as rows, and key={"rows": [...]}'
             raise StateRefused(error.message, fix) from error
         finally:
             # The bolt belongs to the test, which may run it again. So remove what the worker has attached to it.
@@ -153,57 +158,22 @@ class TickedRows(FixedRows):
             super().next_tuple()
 
 
-def is_executed(source: TickedRows, topology_id: str, engine: Engine) -> bool:
+def is_executed(sources: Iterable[TickedRows], topology_id: str, engine: Engine) -> bool:
     """Whether the bolt has executed all rows."""
-    return engine.idle(topology_id) and source.next >= len(source.rows)
+    return engine.idle(topology_id) and all(source.next >= len(source.rows) for source in sources)
 
 
-def tabulate_rows(rows: Any, fields: Sequence[str] | None) -> tuple[list[list[object]], Sequence[str] | None]:
-    """The values of each row, and the fields, by default those of the dicts and models. Raises InvalidTopology."""
-    if isinstance(rows, (str, bytes)) or not isinstance(rows, Sequence):
-        raise InvalidTopology(f"rows is {rows!r:.80}", "Use a list of rows, such as [['a b']]")
-    if isinstance(fields, (str, bytes)):
-        raise InvalidTopology(f"fields is {fields!r:.80}", f"Write [{fields!r:.80}]")
-    # With `fields`, a named tuple is a list of values like any other tuple.
-    by_field = [None if fields is not None and isinstance(row, Sequence) else values_by_field(row) for row in rows]
-    known = list(dict.fromkeys(name for named in by_field for name in named or ()))
-    if known and (unknown := [name for name in fields or () if name not in known]):
-        raise InvalidTopology(f"no row has the fields {unknown}", f"Their fields are {known}")
-    fields = known if fields is None and known else fields
-    table: list[list[object]] = []
-    for number, (row, named) in enumerate(zip(rows, by_field, strict=True)):
-        if named is not None:
-            table.append([named.get(name) for name in fields or ()])
-        elif isinstance(row, (str, bytes, bytearray, memoryview)) or not isinstance(row, Sequence):
-            raise InvalidTopology(f"row {number} is {row!r:.80}", f"Write [{row!r:.80}]")
-        else:
-            table.append(list(row))
-    return table, fields
-
-
-def topology_around(
-    bolt: Bolt,
-    rows: list[list[object]],
-    fields: Sequence[str] | None,
-    component: str,
-    config: Mapping[str, object],
-    key: Sequence[str] | None,
-    event_time: str | EventTime | Callable[..., object] | None,
-) -> Topology:
-    """A topology with a spout that emits `rows`, and with `bolt`. Neither of them is pickled."""
-    names = tuple(fields) if fields is not None else tuple([f"value{n}" for n in range(len(rows[0]) if rows else 1)])
-    width = len(names)
-    problems = [f"row {n} has {len(row)} values for {list(names)}" for n, row in enumerate(rows) if len(row) != width]
-    if isinstance(key, (str, bytes)):
-        raise InvalidTopology(f"key is {key!r:.80}", f"Write [{key!r:.80}]")
+def topology_around(bolt: Bolt, inputs: Sequence[BoltInput], config: Mapping[str, object]) -> Topology:
+    """A topology with `bolt`, and a spout for each of its inputs. None of them is pickled."""
     if isinstance(bolt, Spout):
         raise InvalidTopology(f"{type(bolt).__name__} is a spout, but run_bolt runs bolts", "Use complete_topology")
-    problems += inspection.problems_of_event_time(event_time, names)
-    problems += inspection.problems_of_kind(bolt, Bolt)
-    if (operator := operator_of(bolt)) is not None and len(operator.inputs()) > 1:
-        problems.append("a JoinBolt has two inputs, but run_bolt has rows for only one: use complete_topology")
-    if problems:
-        raise InvalidTopology(problems[:10])
+    if problems := inspection.problems_of_kind(bolt, Bolt):
+        raise InvalidTopology(problems)
+    if (operator := operator_of(bolt)) is not None and len(sides := list(operator.inputs())) > len(inputs):
+        names = [component if stream == DEFAULT else (component, stream) for component, stream in sides]
+        example = ", ".join([f"{name!r}: [...]" for name in names])
+        problem = f"{type(bolt).__name__} has {len(sides)} inputs, but run_bolt has rows for only {len(inputs)}"
+        raise InvalidTopology(problem, f"Pass the rows by input: {{{example}}}")
     streams, problems = streams_of(bolt)
     problems += inspection.problems_of(bolt)
     if problems:
@@ -211,20 +181,17 @@ def topology_around(
     ticks = overrides(bolt, "tick")
     settings: dict[str, object] = {TICK: NEVER_S} if ticks else {}
     settings |= {"topology.max.error.report.per.interval": ERRORS_MAX, **config}
-    source = TickedRows([("default", tuple(row)) for row in rows], names)
-    source.event_time = event_time
-    kind = FIELDS if key is not None else GLOBAL if isinstance(bolt, StatefulBolt) else SHUFFLE
-    subscription = Subscription(component, "default", kind, tuple(key or ()))
-    return Topology(
-        Declaration(
-            "run-bolt",
-            Config(settings).plain(),
-            (
-                declare_component(component, "spout", source, {"default": StreamPlan(names)}),
-                declare_component(BOLT, "bolt", bolt, streams, (subscription,), ticks),
-            ),
-        )
-    )
+    subscriptions = tuple([each.subscription for each in inputs])
+    components = (*map(declare_source, inputs), declare_component(BOLT, "bolt", bolt, streams, subscriptions, ticks))
+    return Topology(Declaration("run-bolt", Config(settings).plain(), components))
+
+
+def declare_source(given: BoltInput) -> DeclaredComponent:
+    """The spout that emits the rows of an input."""
+    stream = given.subscription.stream
+    source = TickedRows([(stream, row) for row in given.rows], {stream: given.fields})
+    source.event_time = given.event_time
+    return declare_component(given.subscription.source, "spout", source, {stream: StreamPlan(given.fields)})
 
 
 def declare_component(

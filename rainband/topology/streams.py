@@ -49,6 +49,12 @@ def is_name(value: object) -> bool:
     return isinstance(value, str) and NAME.fullmatch(value) is not None
 
 
+def format_as_list(names: str | bytes) -> str:
+    """Return the list to write instead of a string of names: "['a', 'b']" for "a, b"."""
+    listed = [name.strip() for name in names.split(",") if name.strip()] if isinstance(names, str) else [names]
+    return f"{listed!r:.200}"
+
+
 def normalise(outputs: object) -> tuple[dict[str, StreamPlan], list[str]]:
     """The streams by name, sorted, and what is wrong with the declaration. Wrong streams are left out.
 
@@ -78,7 +84,8 @@ def _stream(name: str, declared: object, problems: list[str]) -> StreamPlan:
     where = "outputs" if name == DEFAULT else f"outputs['{name}']"
     if isinstance(fields, (str, bytes)):
         kind = type(fields).__name__
-        problems.append(f"{where} is the {kind} {fields!r:.80}, not a sequence of names: write [{fields!r:.80}]")
+        fix = f"write {format_as_list(fields)}"
+        problems.append(f"{where} is the {kind} {fields!r:.80}, not a sequence of names: {fix}")
     elif not isinstance(fields, (list, tuple)):
         problems.append(f"{where} is a {type(fields).__name__}: write a tuple of names, in the order of the values")
     elif len(fields) > FIELDS_MAX:

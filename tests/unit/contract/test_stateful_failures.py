@@ -268,7 +268,7 @@ def test_what_would_be_silently_ignored_is_refused(bolt: Bolt, spout: Rows, said
 
 
 def test_run_bolt_says_what_it_cannot_do() -> None:
-    with pytest.raises(InvalidTopology, match="use complete_topology"):
+    with pytest.raises(InvalidTopology, match="Pass the rows by input"):
         run_bolt(JoinWithExecute(), [[1]])
     with pytest.raises(InvalidTopology, match=r"Write \['id'\]"):
         run_bolt(Count(), [[1]], fields=["id"], key="id")

@@ -11,6 +11,7 @@ from rainband import (
     Bolt,
     FailTuple,
     InvalidTopology,
+    JoinBolt,
     ManualBolt,
     Spout,
     State,
@@ -194,12 +195,94 @@ def test_rows_may_be_dicts_and_models() -> None:
         run_bolt(Receipt(), rows, fields=["item", "cent"])
 
 
-def test_a_change_of_shared_state_points_to_run_topology() -> None:
+def test_a_change_of_shared_state_points_to_a_broadcast() -> None:
     class Screen(StatefulBolt):
         limit = State(100, shared=True)
 
         def execute(self, tup: Tuple) -> None:
             self.limit = tup["limit"]
 
-    with pytest.raises(StateRefused, match=r"run_bolt cannot broadcast\. Test it with run_topology"):
+    with pytest.raises(StateRefused, match="To broadcast an input"):
         run_bolt(Screen(), [{"limit": 5}])
+
+
+class Delivered(JoinBolt):
+    outputs = ("parcel", "after_s")
+    left = "sent"
+    right = ("scans", "door")
+    within_s = (0, 60)
+    lateness_s = 0
+
+    def match(self, sent: Tuple, scan: Tuple) -> None:
+        self.emit([sent["parcel"], scan.time - sent.time])
+
+    def unmatched(self, tup: Tuple) -> None:
+        self.emit([*self.key, None])
+
+
+SENT = [{"parcel": "a", "at": 0}, {"parcel": "b", "at": 100}, {"parcel": "c", "at": 200}]
+
+
+def test_the_inputs_of_a_join_are_merged_by_event_time() -> None:
+    door = Delivered.right
+    run = run_bolt(
+        Delivered(),
+        {"sent": SENT, door: [["a", 30], ["c", 210]]},
+        fields={door: ["code", "seen"]},
+        key={"sent": ["parcel"], door: ["code"]},
+        event_time={"sent": "at", door: "seen"},
+    )
+    assert sorted(run) == [("a", 30), ("b", None), ("c", 10)]
+    assert run.late == []
+
+
+def test_an_input_may_be_empty() -> None:
+    run = run_bolt(Delivered(), {"sent": SENT, Delivered.right: []}, key=["parcel"], event_time="at")
+    assert run == [("a", None), ("b", None), ("c", None)]
+
+
+def test_an_input_without_a_key_is_broadcast() -> None:
+    class Screen(StatefulBolt):
+        outputs = ("parcel",)
+        limit = State(1000, shared=True)
+
+        def execute(self, tup: Tuple) -> None:
+            if tup.component == "rules":
+                self.limit = tup["limit"]
+            elif tup["at"] < self.limit:
+                self.emit(self.key)
+
+    rows = {"sent": SENT, "rules": [{"limit": 150, "at": 50}]}
+    assert run_bolt(Screen(), rows, key={"sent": ["parcel"]}, event_time="at") == [("a",), ("b",)]
+
+
+def test_ticks_wait_for_all_inputs() -> None:
+    class Total(Bolt):
+        outputs = ("count",)
+        count = 0
+
+        def execute(self, tup: Tuple) -> None:
+            self.count += 1
+
+        def tick(self) -> None:
+            self.emit([self.count])
+
+    assert run_bolt(Total(), {"few": [[1]], "many": [[2]] * 5}, ticks=1) == [(6,)]
+
+
+@pytest.mark.parametrize(
+    ("rows", "options", "message"),
+    [
+        (SENT, {}, "Pass the rows by input: {'sent': [...], ('scans', 'door'): [...]}"),
+        ({}, {}, "rows names no input"),
+        ({"sent": SENT, "scans": []}, {"key": {"snet": ["parcel"]}}, "Did you mean 'sent'?"),
+        ({"sent": SENT, "scans": ["a"]}, {}, "input 'scans': row 0 is 'a'"),
+        ({"sent": SENT, "scans": []}, {}, "does not subscribe to 'scans' stream 'door'"),
+        ({"sent": SENT, "scans": []}, {"key": "parcel, at"}, "Write ['parcel', 'at']"),
+        ({"scans": [], ("scans", "door"): []}, {}, "two streams of one component"),
+    ],
+)
+def test_wrong_inputs_are_named(rows, options, message) -> None:
+    with pytest.raises(InvalidTopology) as raised:
+        run_bolt(Delivered(), rows, **options)
+    assert message in str(raised.value)
