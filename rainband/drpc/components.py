@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import copy
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import msgspec
@@ -39,7 +39,7 @@ class BatchBolt:
     def finish_batch(self) -> None:
         """Called after the request's last tuple, in every task that could have received one."""
 
-    def emit(self, values: Sequence[object]) -> Sequence[int]:
+    def emit(self, values: Sequence[object] | Mapping[str, object]) -> Sequence[int]:
         """Emit a tuple of `values` from `execute` or `finish_batch`, and return the receiving tasks."""
         raise EmitRefused(f"{type(self).__name__} is not running", "Add it to a LinearDRPCTopologyBuilder")
 

@@ -7,7 +7,8 @@ From classes to a plan
 - `snapshot`, `struct_classes`, `job_files`, `module_files`, `loading`: copies and pickles of users' code.
 
 What a task works with
-- `tuples`, `absent_tuples`, `table_rows`, `whole_rows`, `batches`: rows. `event_times`, `row_times`: their times.
+- `tuples`, `absent_tuples`, `table_rows`, `whole_rows`, `dict_rows`, `batches`: rows. `event_times`, `row_times`:
+  their times.
 - `context`, `secrets`, `mailbox`, `adding`, `native_adder`: the `TopologyContext`, and what it gives.
 - `feed`, `source_traits`, `position_log`: how a source talks to the engine. `combining`, `finals`: aggregates.
 - `retry_policy`, `limits`, `call_timeouts`, `failure_hooks`: retries, rates and timeouts.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from rainband.errors import EmitRefused
@@ -53,7 +53,7 @@ class Mailbox:
         """The task's current context. In a stateful topology, a spout outlives its first context."""
         return self._recipient.context
 
-    def emit(self, values: Sequence[object], **options: Any) -> None:
+    def emit(self, values: Sequence[object] | Mapping[str, object], **options: Any) -> None:
         """Emit `values` on behalf of the component. `options` are those of its `emit`.
 
         A spout's row waits here while the spout is paused or has too many pending tuples.

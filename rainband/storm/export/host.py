@@ -6,13 +6,14 @@ import asyncio
 import base64
 import inspect
 import traceback
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from rainband import EmitRefused, TopologyContext
 from rainband.formats import json_value
 from rainband.messaging.values import decode_rows, encode_rows
 from rainband.storm.resources import storm
+from rainband.topology.dict_rows import order_by_fields, refuse_dict
 
 PACKED = "\x1brainband:"
 
@@ -42,6 +43,9 @@ class Host:
     def send(self, values: Sequence[object], stream: str, **subject: object) -> Sequence[int]:
         """Storm ends the worker after a wrong emit, so it is checked here. Task ids would cost a round trip."""
         fields = self.context.fields(stream=stream)
+        values = order_by_fields(values, fields)
+        if isinstance(values, Mapping):
+            raise refuse_dict(values, fields, self.context.component, stream)
         if isinstance(values, (str, bytes)) or len(values) != len(fields):
             raise EmitRefused(f"'{self.context.component}' emitted {values!r:.80}, but the fields are {list(fields)}")
         storm.send("emit", tuple=[*map(self.packed, values)], stream=stream, need_task_ids=False, **subject)

@@ -8,6 +8,7 @@ from functools import wraps
 from typing import Any
 
 from rainband.logs.lines import about
+from rainband.topology.dict_rows import order_by_fields
 from rainband.worker.flow.outputs import OutputStream
 from rainband.worker.reporting.mask import Mask
 from rainband.worker.tasks.instruments import Instruments
@@ -56,7 +57,8 @@ class TupleLog:
         inner = emit if self.beyond is None else self.beyond.wrap_emit(component, task, emit)
 
         def tell(stream: str, row: Sequence[Any]) -> None:
-            values = self.shown(self.outputs[stream].source.fields, row, stream)
+            fields = self.outputs[stream].source.fields
+            values = self.shown(fields, order_by_fields(row, fields), stream)
             logger.info(EMITTED, component, task, stream, values, extra=about(component, task))
 
         return observed(inner, emit.__name__, tell)
