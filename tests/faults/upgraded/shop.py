@@ -9,7 +9,7 @@ import attrs
 import msgspec
 import pydantic
 
-from rainband import Last, ManualBolt, MapState, Sessions, Sliding, StatefulBolt, Tumbling
+from rainband import Last, ManualBolt, MapState, Sessions, Sliding, State, StatefulBolt, Tumbling
 from rainband.sinks import FileSink
 from rainband.sources import FileSpout
 from rainband.streams import StreamBuilder
@@ -63,6 +63,19 @@ class Visitors(StatefulBolt):
     def execute(self, tup):
         self.seen[tup["second"]] = tup["cents"]
         self.emit([tup["buyer"], len(self.seen)])
+
+
+class Sorted(StatefulBolt):
+    """Its newest rows always wait for the watermark."""
+
+    outputs = ("buyer", "second", "previous")
+    in_order = True
+    lateness_s = 30
+    previous = State(-1)
+
+    def execute(self, tup):
+        self.emit([tup["buyer"], tup["second"], self.previous])
+        self.previous = tup["second"]
 
 
 class Batcher(ManualBolt):
@@ -130,6 +143,8 @@ def topology(rows: str, out: str, follow: bool):
         stream.write(FileSink(Path(out, name)), name=f"write-{name}")
     by_buyer.to("visitors", Visitors(), fields=["buyer", "cents", "second"])
     builder.set_bolt("write-visitors", FileSink(Path(out, "visitors"))).shuffle_grouping("visitors")
+    by_buyer.to("sorted", Sorted(), fields=["buyer", "second"])
+    builder.set_bolt("write-sorted", FileSink(Path(out, "sorted"))).shuffle_grouping("sorted")
     builder.set_spout("rows", FileSpout(rows, outputs=["buyer", "second"], follow=follow))
     builder.set_bolt("batcher", Batcher(), config={"topology.tick.tuple.freq.secs": 1}).shuffle_grouping("rows")
     builder.set_bolt("write-held", FileSink(Path(out, "held"))).shuffle_grouping("batcher")
