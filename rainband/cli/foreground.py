@@ -16,6 +16,7 @@ from rainband.cli.daemons import stopped_by_signals
 from rainband.cli.exit_deadline import ExitDeadline
 from rainband.cli.signal_listener import SignalListener
 from rainband.client.notebook import is_in_kernel
+from rainband.local.callers_alarm import passing_on_alarm
 from rainband.local.cluster import LocalCluster
 from rainband.local.drivers import CallerDriver
 from rainband.worker.offloop.background import watching_all_threads
@@ -46,6 +47,7 @@ def make_cluster(stack: ExitStack, deadline: ExitDeadline, **options: Any) -> Lo
             stack.callback(driver.raise_interrupt)  # for a signal in the last moment
             listener = stack.enter_context(SignalListener(deadline.interrupt, driver.interrupt))
             driver.after_user_code = listener.reclaim
+            stack.enter_context(passing_on_alarm(driver))
     stack.enter_context(deadline)
     if not cluster.has_processes:
         deadline.watch(cluster)

@@ -8,6 +8,7 @@ its *wakeup descriptor* at once, where another thread can read it.
 from __future__ import annotations
 
 import os
+import selectors
 import signal
 import threading
 from collections.abc import Callable
@@ -74,9 +75,16 @@ class SignalListener:
             self._is_listening = False
             signal.set_wakeup_fd(-1)
 
+    def _wait_for_signal(self) -> int:
+        """Return the number of the next signal. Under gevent, `os.read` alone would block all threads."""
+        with selectors.DefaultSelector() as selector:
+            selector.register(self._reader, selectors.EVENT_READ)
+            selector.select()
+        return os.read(self._reader, 1)[0]
+
     def _listen(self) -> None:
         heard_at = -inf
-        while (number := os.read(self._reader, 1)[0]) != END:
+        while (number := self._wait_for_signal()) != END:
             if number in self._numbers and SystemClock.now() >= heard_at + REPEAT_S:
                 for callback in self._callbacks:
                     callback()

@@ -180,6 +180,7 @@ class CallerDriver:
         self._clock = SystemClock()
         self._check_at = 0.0
         self._pass_began_at = inf
+        self._callers_error: BaseException | None = None
         self._interrupts_sent = 0
         self._interrupts_raised = 0
         self._stopped = threading.Event()
@@ -198,9 +199,8 @@ class CallerDriver:
         engine, clock = self.engine, self._clock
         end = clock.now() + seconds
         while True:
-            now = self._pass_began_at = clock.now()
-            idle_s = make_pass(engine, now)
-            self._pass_began_at = inf
+            now = clock.now()
+            idle_s = self._make_pass(now)
             if now >= self._check_at:
                 self._check_at = now + CHECK_S
                 self.after_user_code()
@@ -209,6 +209,14 @@ class CallerDriver:
             self.raise_interrupt()
             if event.is_set() or clock.now() >= end:
                 return
+
+    @property
+    def is_in_pass(self) -> bool:
+        return self._pass_began_at < inf
+
+    def raise_after_pass(self, error: BaseException) -> None:
+        """From a signal handler: raise `error` in the caller when the current pass ends, even if that has caught it."""
+        self._callers_error = error
 
     def interrupt(self) -> None:
         """From another thread: raise KeyboardInterrupt in the caller, as soon as the current pass is complete."""
@@ -223,6 +231,16 @@ class CallerDriver:
 
     def stop(self) -> None:
         self._stopped.set()
+
+    def _make_pass(self, now: float) -> float:
+        self._pass_began_at = now
+        try:
+            return make_pass(self.engine, now)
+        finally:
+            self._pass_began_at = inf
+            if (error := self._callers_error) is not None:
+                self._callers_error = None
+                raise error
 
     def _watch_passes(self) -> None:
         held_rows = HeldRows(self.engine)

@@ -15,6 +15,7 @@ from rainband.cli.exit_deadline import ExitDeadline
 from rainband.cli.foreground import make_cluster
 from rainband.cli.local_run import collect_pending_notices
 from rainband.cli.main import run
+from rainband.cli.signal_listener import SignalListener
 from rainband.formats import Json
 from rainband.sources import FileSpout
 from rainband.streams import StreamBuilder, run_stream
@@ -79,6 +80,73 @@ def test_a_signal_is_raised_between_calls_and_handlers_are_restored(step):
         cluster.pause(PATIENT_S)
     assert seen == ["finished"]
     assert (signal.getsignal(signal.SIGTERM), signal.set_wakeup_fd(-1)) == (before, -1)
+
+
+def test_the_listener_reads_only_after_a_signal_has_come():
+    """gevent makes threads take turns, so a read that blocks would stop them all."""
+    has_heard = threading.Event()
+    listener = SignalListener(has_heard.set)
+    os.set_blocking(listener._reader, False)  # so that such a read raises
+    with listener:
+        os.kill(os.getpid(), signal.SIGTERM)
+        assert has_heard.wait(PATIENT_S)
+
+
+class TimeIsUp(BaseException):
+    pass
+
+
+@pytest.fixture
+def set_alarm():
+    """Stands in for pytest-timeout, whose own alarm it restores."""
+    handler = signal.getsignal(signal.SIGALRM)
+    timer = signal.getitimer(signal.ITIMER_REAL)
+
+    def set_alarm(error, seconds):
+        def expire(number, frame):
+            raise error
+
+        signal.signal(signal.SIGALRM, expire)
+        signal.setitimer(signal.ITIMER_REAL, seconds)
+        return expire
+
+    yield set_alarm
+    signal.setitimer(signal.ITIMER_REAL, *timer)
+    signal.signal(signal.SIGALRM, handler)
+
+
+def hang(number):
+    seen.append(threading.current_thread())
+    if len(seen) == 1:
+        signal.setitimer(signal.ITIMER_REAL, 0.001)
+    threading.Event().wait(PATIENT_S)
+    seen.append("was not interrupted")
+
+
+@pytest.mark.parametrize("error", [TimeIsUp, TimeoutError])
+def test_the_callers_alarm_ends_a_run_in_which_every_row_hangs(error, set_alarm, monkeypatch):
+    monkeypatch.setattr("rainband.local.callers_alarm.EARLY_S", 2 * PATIENT_S)  # so that `hang` can make it due
+    monkeypatch.setattr("rainband.local.callers_alarm.REPEAT_S", 0.02)
+    builder = StreamBuilder("job")
+    builder.source([1, 2, 3]).map(hang)
+    handler = set_alarm(error, PATIENT_S)
+    with pytest.raises(error):
+        builder.run()
+    assert set(seen) == {threading.main_thread()}
+    assert (signal.getsignal(signal.SIGALRM), signal.getitimer(signal.ITIMER_REAL)) == (handler, (0, 0))
+
+
+def limit_own_call(number):
+    try:
+        hang(number)
+    except TimeoutError:
+        seen.append("late")
+
+
+def test_a_steps_own_alarm_ends_only_its_call(set_alarm):
+    set_alarm(TimeoutError, PATIENT_S)
+    job(limit_own_call).run()
+    assert seen == [threading.main_thread(), "late"]
 
 
 def test_two_interrupts_give_one_report_of_a_call_that_hangs(monkeypatch):
