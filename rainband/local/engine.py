@@ -346,6 +346,7 @@ class Engine:
                 bolt.check_attributes()
             for spout in worker.wiring.local_spouts.values():
                 spout.report_pending_notices()
+            worker.user_errors.report_deaths(is_ending=True)
 
     def verify(self) -> None:
         """Check that emitted values have not changed since."""

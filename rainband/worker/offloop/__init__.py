@@ -7,5 +7,6 @@ returns in batches to the worker's loop. With a virtual clock both run inline. T
 code blocks the asyncio loop: timing every step of every coroutine would cost more than most of them do.
 
 Other threads never touch a task. They queue functions, which it calls at the start of its turn, so gates and tickets
-hold for them too (`mail.py`). If one of them dies, that is an error of its task (`background.py`).
+hold for them too (`mail.py`). If one of them dies, that is an error of its task (`background.py`). So is
+the death of an asyncio task that nobody awaits (`lasting_task.py`).
 """

@@ -7,14 +7,13 @@ only if rainband owns the process, because the caller of a LocalCluster has thre
 
 from __future__ import annotations
 
-import asyncio
 import threading
 import traceback
 from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from types import FrameType
-from typing import Any, NamedTuple
+from typing import NamedTuple
 from weakref import WeakKeyDictionary, WeakSet, WeakValueDictionary, ref
 
 from rainband.errors import EmitRefused
@@ -22,8 +21,10 @@ from rainband.topology.components import Component
 from rainband.topology.context import TopologyContext
 from rainband.topology.mailbox import Mailbox
 from rainband.worker.offloop.dead_feed import DeadFeed
+from rainband.worker.offloop.lasting_task import LastingTask
 
 FAILURES_MAX = 100  # between two heartbeats
+AWAIT_S = 0.5  # how long a callback has to await an asyncio task that has ended
 
 
 class Failure(NamedTuple):
@@ -42,6 +43,7 @@ class Background:
         self.failures: deque[Failure] = deque(maxlen=FAILURES_MAX)
         self.dead_feed: DeadFeed | None = None  # only a spout looks at it
         self.is_closed = False
+        self._ended_tasks: set[LastingTask] = set()  # that may still be awaited
         _WATCH.by_part.update({id(part): self for part in self.parts})
 
     @classmethod
@@ -62,14 +64,27 @@ class Background:
             del _WATCH.adopting[self]
             _WATCH.install()  # the block may have replaced the hook
 
-    def adopt_task(self, task: asyncio.Task[Any]) -> None:
+    def adopt_task(self, task: LastingTask) -> None:
         """Watch a task that is meant to last. asyncio would log its error only once nothing refers to it."""
+        task.add_done_callback(self._note_end)
+        task.forget_waiters()
 
-        def check(task: asyncio.Task[Any]) -> None:
-            if not task.cancelled() and (error := task.exception()) is not None:
-                self.add(Failure(error, "an asyncio task", is_logged=False))
+    def check_ended_tasks(self) -> None:
+        """Stop waiting for somebody to await the asyncio tasks that have ended, because the run ends too."""
+        for task in list(self._ended_tasks):
+            self._check_ended(task)
 
-        task.add_done_callback(check)
+    def _note_end(self, task: LastingTask) -> None:
+        self._ended_tasks.add(task)
+        task.get_loop().call_later(AWAIT_S, self._check_ended, task)
+
+    def _check_ended(self, task: LastingTask) -> None:
+        try:
+            self._ended_tasks.remove(task)
+        except KeyError:  # another thread has checked it
+            return
+        if not (task.is_awaited or task.cancelled()) and (error := task.exception()) is not None:
+            self.add(Failure(error, "an asyncio task", is_logged=False))
 
     def add(self, failure: Failure) -> None:
         """Keep a failure for the next heartbeat. Closing a component may well end its threads with an error."""

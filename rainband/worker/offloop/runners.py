@@ -20,6 +20,7 @@ from weakref import WeakKeyDictionary, WeakValueDictionary
 
 from rainband.worker.offloop.background import Background, Failure, find_owner
 from rainband.worker.offloop.call import CURRENT_CALL, CallResults, OffLoopCall, run_call
+from rainband.worker.offloop.lasting_task import LastingTask
 from rainband.worker.offloop.loop_watchdog import LoopWatchdog
 from rainband.worker.offloop.thread_frames import innermost_frames
 from rainband.worker.offloop.tracing import with_callers_trace
@@ -138,7 +139,7 @@ class AsyncCallRunner:
         self.loop.set_exception_handler(self._handle_exception)
         self.tasks: dict[asyncio.Task[None], OffLoopCall] = {}
         self.begun_by: WeakKeyDictionary[asyncio.Task[Any], OffLoopCall] = WeakKeyDictionary()
-        self.creators: dict[OffLoopCall, dict[asyncio.Task[Any], asyncio.Task[Any] | None]] = {}  # see `_run_adopting`
+        self.creators: dict[OffLoopCall, dict[LastingTask, asyncio.Task[Any] | None]] = {}  # see `_run_adopting`
         self.backgrounds: WeakValueDictionary[str, Background] = WeakValueDictionary()  # by component
         self.watch: LoopWatchdog[asyncio.Task[Any]] = LoopWatchdog()
         self.is_closed = False
@@ -197,12 +198,15 @@ class AsyncCallRunner:
 
     def _make_task(self, loop: asyncio.AbstractEventLoop, coroutine: Any, **given: Any) -> asyncio.Task[Any]:
         """Make the task as usual, and remember which call created it, because user code may start tasks."""
-        task: asyncio.Task[Any] = asyncio.Task(coroutine, loop=loop, **given)
         call = CURRENT_CALL.get()
+        task: asyncio.Task[Any]
+        if call is not None and call in self.creators:
+            task = LastingTask(coroutine, loop=loop, **given)
+            self.creators[call][task] = asyncio.current_task(loop)
+        else:
+            task = asyncio.Task(coroutine, loop=loop, **given)
         if call is not None:
             self.begun_by[task] = call
-            if call in self.creators:
-                self.creators[call][task] = asyncio.current_task(loop)
         return task
 
     def check_async_loop(self, now: float) -> None:

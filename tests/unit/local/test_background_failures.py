@@ -1,6 +1,7 @@
 """A thread or an asyncio task of user code that dies is an error, and one that is looked after is not."""
 
 import asyncio
+import contextlib
 import sqlite3
 import sys
 import threading
@@ -106,6 +107,96 @@ def test_handled_failures_and_the_threads_of_the_caller_are_no_errors():
         running.wait_drained(PATIENT_S)
         run_thread(int, "a thread of the test")
         assert running.errors() == ()
+
+
+async def take_directly(task):
+    await task
+
+
+async def take_with_gather(task):
+    await asyncio.gather(task)
+
+
+async def take_with_wait(task):
+    await asyncio.wait([task])
+    task.result()
+
+
+async def take_when_done(task):
+    while not task.done():
+        await asyncio.sleep(0)
+    await task
+
+
+async def ignore(task):
+    pass
+
+
+async def give_up_waiting(task):
+    await asyncio.wait([task], timeout=0)
+
+
+class Prefetching(Spout):
+    """Its request fails in the first `next_tuple`, which then finishes."""
+
+    outputs = ("page",)
+
+    def __init__(self, before_failure=ignore, at_failure=ignore):
+        self.before_failure = before_failure
+        self.at_failure = at_failure
+
+    async def fetch(self):
+        await self.proceed.wait()
+        await fail()
+
+    async def open(self, context):
+        self.proceed = asyncio.Event()
+        self.request = asyncio.create_task(self.fetch())
+        self.request.add_done_callback(lambda task: task.exception())  # as if to log it
+
+    async def next_tuple(self):
+        await self.before_failure(self.request)
+        self.proceed.set()
+        with contextlib.suppress(ValueError):
+            await self.at_failure(self.request)
+        for _ in range(3):  # for the request and its callbacks
+            await asyncio.sleep(0)
+        self.finish()
+
+
+def list_errors(topology):
+    with LocalCluster() as cluster:
+        running = cluster.submit(topology)
+        running.wait_drained(PATIENT_S)
+        return [record.error for record in running.errors()]
+
+
+@pytest.mark.parametrize("take", [take_directly, take_with_gather, take_with_wait, take_when_done])
+def test_the_error_of_an_awaited_task_belongs_to_its_waiter(take):
+    assert list_errors(job(Prefetching(at_failure=take))) == []
+
+
+@pytest.mark.parametrize("before_failure", [ignore, give_up_waiting])
+def test_a_task_that_nobody_awaits_is_an_error_even_at_the_end_of_the_run(before_failure):
+    (error,) = list_errors(job(Prefetching(before_failure=before_failure)))
+    assert "ValueError: refused" in error
+
+
+class Forgetful(Bolt):
+    async def prepare(self, context):
+        self.flusher = asyncio.create_task(fail())
+
+    async def execute(self, tup):
+        pass
+
+
+def test_the_end_of_a_run_reports_the_dead_task_of_a_bolt(capsys, monkeypatch):
+    monkeypatch.setattr("rainband.worker.offloop.background.AWAIT_S", PATIENT_S)
+    builder = TopologyBuilder("job")
+    builder.set_spout("feed", one_row())
+    builder.set_bolt("bolt", Forgetful()).shuffle_grouping("feed")
+    builder.run()
+    assert "ValueError: refused" in capsys.readouterr().err
 
 
 class Idle(Feed):
