@@ -16,6 +16,7 @@ from typing import Any
 from rainband.clock import SystemClock
 
 OWN_POOLS = "rainband-"
+ASYNCIO_POOL = "asyncio"  # the default executor of a loop, which users have no reference to
 
 
 def finish_thread_pools(limit_s: float) -> None:
@@ -43,10 +44,17 @@ def finish_thread_pools(limit_s: float) -> None:
 def describe_dropped(threads: list[str], waiting: Counter[str]) -> str:
     """Describe the calls that are running on `threads`, and those that are `waiting`, by function."""
     calls = [f"{_count_calls(count)} of {name}" for name, count in waiting.most_common()]
-    pools = ", ".join(sorted({name.rpartition("_")[0] or name for name in threads}))
-    calls.append(f"{_count_calls(len(threads))} still running in {pools}")
-    fix = "To wait for them, call the pool's shutdown() in cleanup or close"
-    return f"the exit drops the work of a thread pool: {', '.join(calls)}. {fix}"
+    pools = sorted({name.rpartition("_")[0] or name for name in threads})
+    calls.append(f"{_count_calls(len(threads))} still running in {', '.join(pools)}")
+    fixes = []
+    if pools != [ASYNCIO_POOL]:
+        fixes.append("To wait for them, call the pool's shutdown() in cleanup or close")
+    if ASYNCIO_POOL in pools:
+        fixes.append(
+            "The pool 'asyncio' runs the calls of to_thread() and run_in_executor(), which cannot be cancelled. "
+            "Give them a timeout, or end them in cleanup or close"
+        )
+    return f"the exit drops the work of a thread pool: {', '.join(calls)}. {'. '.join(fixes)}"
 
 
 def _is_own(thread: threading.Thread) -> bool:

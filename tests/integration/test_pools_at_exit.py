@@ -1,8 +1,11 @@
 """An exit waits only a moment for a thread pool, and names the work that it drops."""
 
+from collections import Counter
+
 import pytest
 
 from kit.pages import Reader
+from rainband.host.thread_pools import describe_dropped
 
 JOB = """
 import atexit, threading
@@ -37,3 +40,10 @@ def test_dropped_calls_are_named_after_the_exit_functions(options, tmp_path):
     assert done.returncode == 0, done.stdout
     assert "uploaded 42" in done.stdout
     assert "3 calls of send, 1 call still running in mailer" in done.stdout
+
+
+@pytest.mark.parametrize("threads", [["mailer_0"], ["asyncio_0"], ["asyncio_0", "mailer_0"]])
+def test_the_advice_fits_the_pool(threads):
+    text = describe_dropped(threads, Counter())
+    assert ("shutdown()" in text) == ("mailer_0" in threads)
+    assert ("to_thread()" in text) == ("asyncio_0" in threads)
