@@ -61,12 +61,16 @@ def open_s3_folder(url: str, settings: Mapping[str, str]) -> S3Folder | None:
     known = translate_settings(settings, os.environ)
     if place is None or known is None or find_spec("obstore") is None:
         return None
+    from obstore.exceptions import UnknownConfigurationKeyError
     from obstore.store import S3Store
 
     config: Any = {name: known[name] for name in known.keys() & STORE_SETTINGS}
     config["disable_bulk_delete"] = "true"  # some stores lack that request
     client: Any = {name: known[name] for name in known.keys() & CLIENT_SETTINGS}
-    return S3Folder(S3Store(place[1], prefix=place[2].lstrip("/"), config=config, client_options=client))
+    try:
+        return S3Folder(S3Store(place[1], prefix=place[2].lstrip("/"), config=config, client_options=client))
+    except UnknownConfigurationKeyError:  # an older obstore, which was installed for another library
+        return None
 
 
 def translate_settings(settings: Mapping[str, str], environment: Mapping[str, str]) -> dict[str, str] | None:

@@ -58,7 +58,8 @@ class LakeCheck:
 def explain_lake_files(files: Files, entries: Sequence[Entry]) -> Impasse | None:
     """Return the error for Parquet files that a folder or a glob has matched, if they belong to a table."""
     named = set(map(os.path.normpath, files.patterns))
-    paths = [entry.path for entry in entries if entry.path.endswith(".parquet") and entry.path not in named]
+    paths = [entry.path for entry in entries if entry.path.endswith(".parquet")]
+    paths = [path for path in paths if os.path.normpath(path) not in named]  # which also merges the slashes of a URL
     if isinstance(files, RemoteFiles):
         paths = paths[:1]  # each further folder would take requests
         has_match = _quietly(files.system.glob)

@@ -1,5 +1,7 @@
 """FileSpout refuses the folder of a lake table, and DeltaSink reaches a bucket without stopping other threads."""
 
+from types import SimpleNamespace
+
 import pyarrow as arrow
 import pytest
 from pyarrow import parquet
@@ -10,6 +12,8 @@ from kit.reading import keeping, kept, read
 from rainband import LocalCluster, TopologyBuilder, UsageError, complete_topology
 from rainband.sinks.lake.s3_folder import open_s3_folder, translate_settings
 from rainband.sources import FileSpout
+from rainband.sources.files.finding import RemoteFiles
+from rainband.sources.files.lake_folders import explain_lake_files
 
 KEY = {"AWS_ACCESS_KEY_ID": "key", "aws_secret_access_key": "s3cret", "AWS_ENDPOINT_URL": "http://127.0.0.1:1"}
 
@@ -92,3 +96,20 @@ def test_other_credentials_are_left_to_deltalake(settings, environment):
 @pytest.mark.parametrize("url", ["az://lake/orders", "s3://lake/my orders"])
 def test_other_places_are_left_to_deltalake(url):
     assert open_s3_folder(url, KEY) is None
+
+
+def test_an_obstore_that_lacks_a_setting_is_left_to_deltalake(monkeypatch):
+    settings = translate_settings(KEY, {})
+    monkeypatch.setattr("rainband.sinks.lake.s3_folder.translate_settings", lambda *_: settings)
+    assert open_s3_folder("s3://lake/orders", KEY) is not None
+    settings["of_a_later_version"] = "true"
+    monkeypatch.setattr("rainband.sinks.lake.s3_folder.STORE_SETTINGS", set(settings))
+    assert open_s3_folder("s3://lake/orders", KEY) is None
+
+
+def test_a_file_that_is_named_by_its_url_is_never_taken_for_part_of_a_table(monkeypatch):
+    url = "http://127.0.0.1:1/files/trips.parquet"
+    files = RemoteFiles([url], {})
+    monkeypatch.setattr(files.system, "glob", lambda pattern: ["manifest.json"])  # a site that answers every path
+    assert explain_lake_files(files, [SimpleNamespace(path=url)]) is None
+    assert explain_lake_files(files, [SimpleNamespace(path=url.replace("trips", "matched"))]) is not None
