@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any
 
@@ -12,6 +13,7 @@ from rainband.streams.functions import function_of
 from rainband.streams.steps import Head, Placement, Read, Shape, Step
 from rainband.streams.traits import PASSES_ON, Order, Output, Traits
 from rainband.tables.bolt import Asking, EnrichBolt, check_arguments, check_asking
+from rainband.topology.order_warnings import REPEATED_LOOKUPS
 
 if TYPE_CHECKING:
     from rainband.streams.stream import Stream
@@ -21,14 +23,19 @@ CALLS_PER_BATCH = 8  # with a rate, because no element of a batch goes on before
 
 
 class EnrichOptions(Placement, Asking, total=False):
-    """The options of `Stream.enrich`."""
+    """The options of `Stream.enrich`. `ignore_warnings=["repeated-lookups"]` silences the warning of that name."""
+
+    ignore_warnings: Sequence[str]
 
 
 def enriching(stream: Stream[Any], table: Any, on: Any, cache_s: float, cache_rows: int, given: EnrichOptions) -> Head:
-    """The elements are grouped by key, so that they keep their order, and each key is in one cache."""
+    """The elements are grouped by key, so that each key is in one cache, unless the step must follow its input."""
     key_of, shape, steps = function_of(on, "enrich"), stream.shape, stream.steps
     options: dict[str, Any] = {name: value for name, value in given.items() if name not in Asking.__annotations__}
     asking: Any = {name: value for name, value in given.items() if name not in options}
+    ignored = options.pop("ignore_warnings", ())
+    if not isinstance(ignored, list | tuple) or any(name != REPEATED_LOOKUPS for name in ignored):
+        raise InvalidTopology(f"enrich(): ignore_warnings is {ignored!r:.80}", f'Pass ["{REPEATED_LOOKUPS}"]')
     try:
         check_arguments(table, on, cache_s, cache_rows)
         check_asking(asking)
@@ -41,6 +48,8 @@ def enriching(stream: Stream[Any], table: Any, on: Any, cache_s: float, cache_ro
     if not (are_tuples and isinstance(on, str) and (on in shape.fields or not shape.fields)):
         steps, on = stream.builder.add_step(Step("key_by", steps, shape, key_of, traits=PASSES_ON)).steps, "key"
     bolt = EnrichSteps(table, on, cache_s=cache_s, cache_rows=cache_rows, **asking)
+    if ignored:
+        bolt.ignore_warnings = tuple(ignored)
     config = BATCHES
     if asking.get("rate") and asking.get("size"):
         config = {"topology.batch.size": min(4096, CALLS_PER_BATCH * asking["size"])}
@@ -54,6 +63,10 @@ class EnrichSteps(Steps, EnrichBolt):
     """`on` is the field of the tuples that has the key."""
 
     checks_call_options = True
+
+    @property
+    def _has_cache(self) -> bool:
+        return bool(self.cache_rows and (self.cache_s or self._asking.get("cache_miss_s")))
 
     def prepare(self, context: TopologyContext) -> None:
         Steps.prepare(self, context)

@@ -1,6 +1,7 @@
 """Which steps follow their input to keep the order of rows, and what the user is told where none can."""
 
 import json
+from types import SimpleNamespace
 
 import pytest
 
@@ -17,8 +18,10 @@ from kit.task_counts import (
     rebalance,
     run,
 )
-from rainband import Tumbling
+from rainband import InvalidTopology, Tumbling
 from rainband.nimbus.autoscaling.sizing import task_limits
+from rainband.nimbus.reporting.uneven_steps import UnevenSteps
+from rainband.records.heartbeats import TaskCount
 from rainband.sources import IterableSpout
 from rainband.streams import StreamBuilder
 
@@ -79,6 +82,33 @@ def test_map_with_state_costs_enrich_its_tasks_unless_it_can_follow(source_tasks
     assert any("'enrich' has one task instead of 2" in warning for warning in topology.warnings) == (tasks == 1)
 
 
+@pytest.mark.parametrize(
+    ("options", "follows", "is_warned"),
+    [
+        ({}, True, True),
+        ({"on": lambda row: row["site"]}, True, True),
+        ({"cache_s": 0, "cache_miss_s": 5}, True, True),
+        ({"cache_s": 0}, True, False),
+        ({"cache_rows": 0}, True, False),
+        ({"ignore_warnings": ["repeated-lookups"]}, True, False),
+        ({"ordered": False}, False, False),
+        ({"parallelism": 1}, False, False),
+    ],
+)
+def test_an_enrich_that_follows_its_input_warns_once_of_its_caches(options, follows, is_warned):
+    pairs = read(2, source_tasks=2).enrich(find_bonuses, **{"on": "site", **options})
+    topology = upsert(pairs.map(add_bonus))
+    assert topology.plan.components["enrich"].follows_input == follows
+    assert len(topology.warnings) == is_warned
+    assert all("each of its 2 tasks looks up and caches every key" in warning for warning in topology.warnings)
+
+
+@pytest.mark.parametrize("names", [["repeated-lookup"], "repeated-lookups", True])
+def test_enrich_refuses_to_ignore_an_unknown_warning(names):
+    with pytest.raises(InvalidTopology, match=r'Pass \["repeated-lookups"\]'):
+        read(2).enrich(find_bonuses, on="site", ignore_warnings=names)
+
+
 def test_steps_that_need_no_order_get_no_warning():
     rows = read(2)
     rows.map(change).key_by("truck").window(Tumbling(60), 5).sum("v").print()
@@ -123,6 +153,29 @@ def test_a_following_step_with_idle_tasks_gets_a_notice(trucks, is_uneven):
         notices = [record.error for record in running.errors()]
     assert len(notices) == is_uneven
     assert all("busy and idle tasks" in notice and "give 'parse' ordered=False" in notice for notice in notices)
+
+
+@pytest.mark.parametrize(
+    ("emitted", "executed", "load", "is_resumed", "is_uneven"),
+    [
+        pytest.param([450, 150], [450, 150], {"execute_s": 9}, False, True, id="slowed down"),
+        pytest.param([450, 150], [450, 150], {"execute_s": 1}, False, False, id="mostly idle"),
+        pytest.param([450, 150], [450, 150], {"execute_s": 9, "concurrency": 64}, False, False, id="idle and async"),
+        pytest.param([330, 270], [330, 270], {"execute_s": 9}, False, False, id="nearly even"),
+        pytest.param([1, 1], [450, 150], {"execute_s": 9}, False, True, id="uneven after a flat_map"),
+        pytest.param([0, 0], [450, 0], {"execute_s": 9}, True, False, id="restored rows"),
+        pytest.param([0, 200], [900, 200], {"execute_s": 9}, True, False, id="restored rows hold back one leader"),
+        pytest.param([450, 150], [500, 150], {"execute_s": 9}, True, True, id="resumed and uneven"),
+    ],
+)
+def test_the_notice_needs_uneven_input_that_costs_time(emitted, executed, load, is_resumed, is_uneven):
+    plan = upsert(read(2, source_tasks=2).map(change, name="parse")).plan
+    counts = [TaskCount(task, "rows", emitted=rows) for task, rows in zip(plan.tasks["rows"], emitted, strict=True)]
+    for task, rows in zip(plan.tasks["parse"], executed, strict=True):
+        counts.append(TaskCount(task, "parse", executed=rows, **load))
+    beat = SimpleNamespace(tasks=counts, uptime_s=10, host="host", port=6700)
+    notices = UnevenSteps().find(plan, [beat], 0.0, is_done=False, is_resumed=is_resumed)
+    assert len(list(notices)) == is_uneven
 
 
 def select(query, tasks=1):
