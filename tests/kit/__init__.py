@@ -14,6 +14,7 @@ Jobs in this process, on the virtual clock
 
 SQL
 - `queries`, `changes`: a query here and in plain DuckDB. `sql_types`, `result_paths`: values on their way to a sink.
+- `random_sql/`: random queries and histories, compared with DuckDB.
 
 Real processes
 - `chaos`, `compare`, `timings`: a cluster to kill, and the verdict on its run. `placed`: workers started by hand.
