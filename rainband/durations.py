@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import inspect
 from datetime import timedelta
+from math import isfinite
 from typing import Any, TypeAlias, overload
 
 Seconds: TypeAlias = float | timedelta
@@ -35,6 +36,12 @@ def in_seconds(value: Any) -> Any:
     if isinstance(value, tuple | list) and any(isinstance(part, timedelta) for part in value):
         return tuple([in_seconds(part) for part in value])
     return value
+
+
+def is_inexact(seconds: float) -> bool:
+    """Whether it is a whole number of microseconds that no float represents exactly, such as 0.2, but not 0.5."""
+    # 1/64 s is the smallest power of two that is a whole number of microseconds.
+    return isfinite(seconds) and round(seconds, 6) == seconds and seconds * 64 % 1 != 0
 
 
 def timedeltas_in_seconds(component: object) -> dict[str, Any]:

@@ -16,6 +16,7 @@ FORMATS.md describes the files. The protocol is in worker/checkpointing/ and nim
     converted_keys               what follows if a source now converts fields that were text
     class_changes, equal_keys    what follows if new code has changed a stored class
     mapping, identity            which component of a new topology takes over which state
+    result_times                 what follows if a join now gives its results the time of the left row
     one_way                      which state a version from an earlier release would misread
     assignments                  which key groups go to which task, and so which files a worker needs
     database, database_tables    the SQLite file of a worker whose state is on disk

@@ -144,6 +144,10 @@ class Scope:
         """Release one of the current key's holds, once the tuples emitted by this call have been executed."""
         self._waits.release(name)
 
+    def _has_holds(self) -> bool:
+        """Whether any key of the task has a hold."""
+        return self._waits.holds.rows.size > 0
+
     def now(self) -> float:
         """The real time in seconds since 1970, or the time of the virtual clock."""
         return self._waits.wall()

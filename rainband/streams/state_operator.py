@@ -33,7 +33,8 @@ def checked_pair(returned: object) -> tuple[Any, ...]:
 class StateOperator(Operator):
     def __init__(self, bolt: Any) -> None:
         super().__init__(bolt)
-        self.waits = False
+        self.waits = bool(bolt.in_order)
+        self.takes_tuples_in_order = True
         self.function = bolt.function
         self.start = bolt.start
 

@@ -8,21 +8,22 @@ from copy import deepcopy
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from rainband import InPlaceState, InvalidTopology, State, StatefulBolt, Tuple
+from rainband import InPlaceState, InvalidTopology, State, Tuple
 from rainband.streams.aggregates import note_function
-from rainband.streams.bolts import AsyncSteps, Steps
+from rainband.streams.bolts import AsyncSteps
 from rainband.streams.elements import keeps_values
 from rainband.streams.functions import body_of, fields_read_by, needs_loop, signature_of
 from rainband.streams.keyed_steps import AsyncByKeyOperator, check_call_options
 from rainband.streams.remembering import awaited
 from rainband.streams.state_operator import InPlaceOperator, StateOperator, checked_pair, next_state
+from rainband.streams.stateful import Sortable
 from rainband.streams.steps import Read, Step
 
 if TYPE_CHECKING:
     from rainband.streams.builder import StreamBuilder
 
 
-class MapWithState(Steps, StatefulBolt, operator=StateOperator):
+class MapWithState(Sortable, operator=StateOperator):
     """A key whose `state` is None has none, and gets a new one from `start`."""
 
     state = State[Any](None)
@@ -47,6 +48,12 @@ class MapInPlace(MapWithState, operator=InPlaceOperator):
 
 class AsyncMapWithState(AsyncSteps, MapWithState, operator=AsyncByKeyOperator):
     """The bolt of `map_with_state` for an async function. It has the same state, so a deploy can switch to it."""
+
+    def sort_input(self, lateness_s: float) -> None:
+        raise InvalidTopology(
+            "the function passed to map_with_state() is async, so its elements cannot be sorted",
+            "Leave out lateness_s, or use a plain function and await in a map before or after it",
+        )
 
     async def execute(self, tup: Tuple) -> None:
         pair = checked_pair(await self._call_function(tup))

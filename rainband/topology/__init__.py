@@ -22,6 +22,7 @@ Rules that span the topology
 
 Warnings about users' code
 - `inspection`, `slips`, `input_slips`, `row_buffers`, `tick_buffers`, with `class_code`, which reads bytecode.
+- `time_warnings`: timers that do not sort, the times and keys of joins, and batches that outwait their rows.
 - `advice`: hints for errors. `scaling_advice`: workers that would be idle.
 
 Also here: `conditions` and `probing` for probes, `pattern_index` for paths, and `prefetching` for compiled code.

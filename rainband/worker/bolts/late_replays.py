@@ -23,12 +23,14 @@ class TooLate(Refused):
 def give_to_bolt_if_late(task: BoltTask, tups: list[Tuple], out_of_order: bool) -> bool:
     """Handle the tuples of a letter if one of them is late. Returns False if none is, so that they can become input.
 
-    With `out_of_order`, a plain `in_order` bolt gets them as work that is already due. Otherwise raises TooLate.
+    With `out_of_order`, a plain `in_order` bolt or a sorted step gets them as work that is already due. Otherwise
+    raises TooLate.
     """
     processor = task.processor
     if not isinstance(processor, TransactionProcessor) or not any(is_late(processor, tup) for tup in tups):
         return False
-    if processor.state.operator is not None:
+    context = processor.state.scope.context
+    if processor.state.operator is not None and not context.plan.components[context.component].sorts_input:
         raise TooLate(HAS_PASSED)
     if not out_of_order:
         fix = "To process them now, pass --out-of-order, or out_of_order=True"

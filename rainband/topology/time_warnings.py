@@ -1,0 +1,126 @@
+"""Warnings about timers, joins and batches whose results may differ from what their author expects. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from itertools import combinations
+
+from rainband.config.settings import Config
+from rainband.groupings.specs import FIELDS
+from rainband.topology.components import StatefulBolt, overrides
+from rainband.topology.declared import Declaration, DeclaredComponent
+from rainband.topology.plan import ComponentPlan, Plan
+from rainband.topology.retry_order import readers_of
+from rainband.topology.slips import user_classes, warning_for
+from rainband.topology.stateful import awaits, gets_event_times, side_inputs_of
+
+UNSORTED_TIMERS = (
+    "it has event-time timers, but executes tuples as they arrive. On a backlog, later tuples run before a timer that "
+    "is due, so the results may differ from those of a live run"
+)
+CHOOSE_ORDER = (
+    "Set in_order = True to sort the tuples: each then waits for the watermark, and is late if it is more than "
+    "lateness_s out of order. Or set in_order = False to execute each at once, and accept that difference"
+)
+ACCEPT_ORDER = (
+    "An async bolt cannot sort its tuples, so move the timers to a plain in_order bolt, or set in_order = False to "
+    "accept that difference"
+)
+
+
+def warn_of_time(declaration: Declaration, plan: Plan) -> Iterator[str]:
+    """Yield the warnings of this module for each bolt."""
+    known = {declared.id: declared for declared in declaration.components}
+    for declared in declaration.components:
+        yield from _warn_of_unsorted_timers(declared, known)
+        yield from _warn_of_result_time(declared, known, plan)
+        yield from _warn_of_key_order(declared, plan.components[declared.id])
+        yield from _warn_of_batch_wait(declared, plan)
+
+
+def has_chosen_order(bolt: StatefulBolt) -> bool:
+    """Whether the bolt sorts its tuples, or its author has written `in_order = False`."""
+    return bool(bolt.in_order) or any("in_order" in vars(owner) for owner in (bolt, *user_classes(bolt)))
+
+
+def _warn_of_unsorted_timers(declared: DeclaredComponent, known: Mapping[str, DeclaredComponent]) -> Iterator[str]:
+    bolt = declared.snapshot.original
+    if not isinstance(bolt, StatefulBolt) or not overrides(bolt, "on_timer"):
+        return
+    if has_chosen_order(bolt) or declared.takes_any_order or not gets_event_times(declared, known):
+        return
+    fix = ACCEPT_ORDER if awaits(bolt) else CHOOSE_ORDER
+    yield from warning_for(bolt, "unsorted-timers", f"bolt '{declared.id}': {UNSORTED_TIMERS}. {fix}")
+
+
+def _warn_of_result_time(
+    declared: DeclaredComponent, known: Mapping[str, DeclaredComponent], plan: Plan
+) -> Iterator[str]:
+    """An outer join emits an unmatched row at the end of its range, which the next join takes for the row's time."""
+    join = declared.snapshot.original
+    if not isinstance(join, StatefulBolt) or not join._delays_unmatched_rows():
+        return
+    for name in _list_next_timed_bolts(plan, declared.id):
+        reader = known[name].snapshot.original
+        if _is_join(reader) and not side_inputs_of(reader):
+            yield (
+                f"'{name}' joins by the time of the results of '{declared.id}', which is that of the later row, or the "
+                f"end of within_s for an unmatched one. Give '{declared.id}' result_time=\"left\" to join by the time "
+                'of its left row, or result_time="later" to keep this'
+            )
+
+
+def _list_next_timed_bolts(plan: Plan, name: str) -> list[str]:
+    """Return the first bolts below `name` that group or match its results by their event time."""
+    passing = [name]
+    timed = set()
+    for sender in passing:  # which grows
+        for reader, source in readers_of(plan, sender):
+            if source.is_side or reader.id in passing:
+                continue
+            has_sides = any(other.is_side for other in reader.inputs)
+            if reader.may_get_late_rows and not (reader.sorts_input or has_sides):
+                timed.add(reader.id)
+            else:
+                passing.append(reader.id)
+    return sorted(timed)
+
+
+def _warn_of_key_order(declared: DeclaredComponent, planned: ComponentPlan) -> Iterator[str]:
+    join = declared.snapshot.original
+    if not _is_join(join):
+        return
+    keys = [key.field.split(", ") for key in planned.keyed_by]
+    keys = keys or [list(source.fields) for source in planned.inputs if source.kind == FIELDS]
+    for first, second in combinations(keys, 2):
+        if first == second or sorted(first) != sorted(second):
+            continue
+        warning = (
+            f"'{declared.id}' joins the key {first} with {second}, but keys are compared by position, not by name. "
+            "List the fields in the same order"
+        )
+        if user_classes(join):
+            yield from warning_for(join, "key-order", warning)
+        else:
+            yield f"{warning}. If they are swapped on purpose, pass a function to one key_by"
+        return
+
+
+def _warn_of_batch_wait(declared: DeclaredComponent, plan: Plan) -> Iterator[str]:
+    """Without state, a row's message timeout keeps running while a bolt waits to fill its batch."""
+    if plan.has_state or getattr(declared.snapshot.original, "execute_batch", None) is None:
+        return
+    config = Config.layer(plan.config)
+    if not config["topology.enable.message.timeouts"] or config["topology.acker.executors"] == 0:
+        return
+    wait_s = Config.layer(plan.config, declared.config)["topology.batch.timeout.ms"] / 1000
+    timeout_s = config["topology.message.timeout.secs"]
+    if wait_s >= timeout_s:
+        yield (
+            f"'{declared.id}' waits up to {wait_s:g} s for a batch, but its rows time out after {timeout_s:g} s, and "
+            "may then be processed twice: wait less, or raise topology.message.timeout.secs"
+        )
+
+
+def _is_join(component: object) -> bool:
+    return isinstance(component, StatefulBolt) and component._is_join
