@@ -133,6 +133,8 @@ class PaneOperator(Operator):
             return False
         if panes.window_end <= clock < inf:
             panes.move_to(clock)
+            if panes.window_start <= self.start:
+                self.scope._report_missed_windows()
         return panes.window_start > self.start or clock == inf
 
     def _is_late(self, tup: Tuple, watermark: float, stored: Callable[[str, Any], Any]) -> bool:

@@ -24,7 +24,9 @@ class Pane:
         start, end = kind.pane(time)
         self.start = start
         self.end = end
-        self.first_start = kind.first_ending_after(time)[0]
+        first = kind.first_ending_after(time)
+        self.first_start = first[0]
+        self.first_end = first[1]
         self.last_end = kind._last_starting_by(time)[1]
         self.block: object = (BLOCK, block_number(kind, start))
 

@@ -203,6 +203,8 @@ class KeyedCalls(StatefulCalls):
         self.call.begin(call.key if has_key else ABSENT, call.work.time)
         if isinstance(call.work, FiredTimer):
             self.call.due_at = call.work.due_at
+        else:
+            self.call.has_new_row = not call.work._source.is_replay
         originals = {}
         for name, drafts in (self.drafts if has_key else self.shared_drafts).items():
             originals[name] = drafts.take_original()
