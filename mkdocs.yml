@@ -9,6 +9,9 @@ theme:
     - {media: "(prefers-color-scheme: light)", scheme: default}
     - {media: "(prefers-color-scheme: dark)", scheme: slate}
   features: [content.code.copy, search.highlight]
+plugins:
+  - search:
+      separator: '[\s\-,:;=.()\[\]{}"''`/]+'  # so that a name is also found inside code, as in `Spout(name=1)`
 extra_css: [site.css]
 markdown_extensions:
   - pymdownx.superfences

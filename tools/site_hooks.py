@@ -8,10 +8,23 @@ from pathlib import Path
 
 from mkdocs.config.defaults import MkDocsConfig
 from mkdocs.structure.files import File, Files, InclusionLevel
+from mkdocs.structure.pages import Page
 
 ROOT = Path(__file__).resolve().parent.parent
 DOCS = ROOT / "docs"
 CODE_OR_LINK = re.compile(r"^```.*?^```|`[^`\n]*`|(?<=\]\()(?!https?:)([^)#\s]+)", re.MULTILINE | re.DOTALL)
+API_INDEX = DOCS / "reference" / "api.md"
+METHOD = re.compile(r"^(?=```python3\n(\w+\.\w+))", re.MULTILINE)
+# The weight of a page in the search, by the first of these prefixes that its address has. The reference repeats a
+# name far more often than the guide that explains it.
+SEARCH_BOOSTS = {"guide/": 100, "connectors/": 30, "operate/": 30, "reference/": 1, "repository/": 1, "": 10}
+# The page that explains an option comes first, although others use it more often or have it in a heading.
+SEARCH_TAGS = {
+    "connectors/lakes.md": ["commit_s"],
+    "guide/groupings.md": ["parallelism"],
+    "guide/reconnect.md": ["after_failure"],
+    "guide/time.md": ["event_time", "lateness_s"],
+}
 
 
 def on_config(config: MkDocsConfig) -> None:
@@ -19,7 +32,15 @@ def on_config(config: MkDocsConfig) -> None:
     config.nav = [{"Contents": "index.md"}, {"About": uri_of(ROOT / "README.md")}]
     for section in (DOCS / "index.md").read_text().split("\n## ")[1:]:
         links = re.findall(r"^- \[(.+?)\]\((.+?)\)", section, re.MULTILINE)
-        config.nav.append({section.splitlines()[0]: [{title: uri_of(DOCS / link)} for title, link in links]})
+        config.nav.append({section.splitlines()[0]: [{title: nav_entry(DOCS / link)} for title, link in links]})
+
+
+def nav_entry(path: Path) -> str | list[dict[str, str]]:
+    """Return the address of a page or, for the index of the API, a section with all its pages."""
+    if path != API_INDEX:
+        return uri_of(path)
+    links = re.findall(r"^## \[(.+?)\]\((.+?)\)", path.read_text(), re.MULTILINE)
+    return [{"Overview": uri_of(path)}, *[{title: uri_of(path.parent / link)} for title, link in links]]
 
 
 def on_files(files: Files, config: MkDocsConfig) -> None:
@@ -33,6 +54,18 @@ def on_files(files: Files, config: MkDocsConfig) -> None:
                 file = File.generated(config, uri_of(target), content="", inclusion=InclusionLevel.NOT_IN_NAV)
                 files.append(file)
                 todo.append((target, file))
+
+
+def on_page_markdown(markdown: str, page: Page, **_: object) -> str:
+    """Set the weight of a page in the search, and give each method in the API a heading."""
+    uri = page.file.src_uri
+    boost = next(boost for prefix, boost in SEARCH_BOOSTS.items() if uri.startswith(prefix))
+    page.meta.setdefault("search", {"boost": boost})
+    if uri in SEARCH_TAGS:
+        page.meta["tags"] = SEARCH_TAGS[uri]
+    if uri.startswith("reference/api/"):
+        return METHOD.sub(r"### `\1`\n\n", markdown)
+    return markdown
 
 
 def relinked(path: Path) -> tuple[str, list[Path]]:
@@ -58,7 +91,7 @@ def uri_of(path: Path) -> str:
 def markdown_of(path: Path) -> str:
     if path.suffix == ".md":
         return path.read_text()
-    title = f"# {path.relative_to(ROOT)}\n\n"
+    title = f"---\nsearch: {{exclude: true}}\n---\n\n# {path.relative_to(ROOT)}\n\n"
     if path.is_dir():
         return title + "".join(f"- [{file.name}]({path.name}/{file.name})\n" for file in sorted(path.glob("[!._]*.*")))
     return f"{title}```{path.suffix[1:]}\n{path.read_text()}\n```\n"
