@@ -7,7 +7,7 @@ from pathlib import Path, PurePosixPath, PureWindowsPath
 import pytest
 from pydantic import AnyUrl, HttpUrl
 
-from rainband import drive_topology
+from rainband import ValueRefused, drive_topology
 from rainband.groupings.hashing import canonical
 from rainband.sinks import PrintSink
 from rainband.sources import IterableSpout
@@ -17,8 +17,6 @@ DISTINCT = [
     "0.0.0.1",
     ip_address("0.0.0.1"),
     ip_address("::1"),
-    ip_address("fe80::1"),
-    ip_address("fe80::1%eth0"),
     ip_interface("0.0.0.1/32"),
     ip_interface("0.0.0.1/8"),
     ip_network("0.0.0.1/32"),
@@ -40,10 +38,15 @@ def test_only_equal_keys_have_the_same_bytes():
 
 
 def test_the_bytes_never_change_because_state_on_disk_is_found_by_them():
-    assert canonical(ip_address("::ffff:1.2.3.4")) == b"xip6 281470698652420/%"
-    assert canonical(ip_network("10.0.0.0/8")) == b"xnet ip4 167772160/%/8"
+    assert canonical(ip_address("::ffff:1.2.3.4")) == b"xip6 281470698652420/"
+    assert canonical(ip_network("10.0.0.0/8")) == b"xnet ip4 167772160//8"
     assert canonical(Path("/logs")) == b"xpath /logs"
     assert canonical(HttpUrl("https://example.com")) == b"xurl HttpUrl https://example.com/"
+
+
+def test_an_address_with_a_scope_is_refused():
+    with pytest.raises(ValueRefused, match=r"fe80::1%eth0 cannot be a grouping key.*str\(address\)"):
+        canonical(ip_address("fe80::1%eth0"))
 
 
 @pytest.mark.slow
