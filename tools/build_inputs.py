@@ -1,4 +1,4 @@
-"""Decides whether the compiled engine is out of date, by a fingerprint of everything that mypyc depends on.
+"""Decides whether the compiled engine is out of date, by a fingerprint of everything that the build depends on.
 
 That is more than the files in `HOT`. mypyc inlines the constants of other modules, and generates checks and calls from
 their types. So the fingerprint also covers the declaration of each name that a hot file imports, and of each name that
@@ -23,7 +23,7 @@ WHOLE_MODULE = "*"
 def fingerprint(root: Path, toolchain: str) -> str:
     """Changes whenever compiling the checkout at `root` could give other code. `toolchain` describes the compilers."""
     hot = [root / name for name in runpy.run_path(str(root / "rainband" / "build.py"))["HOT"]]
-    whole_files = [*hot, *(root / "rainband").rglob("*.h"), *(root / name for name in BUILD_FILES)]
+    whole_files = [*hot, *(root / "rainband").rglob("*.[ch]"), *(root / name for name in BUILD_FILES)]
     inputs = [f"{path.relative_to(root)}: {path.read_text('utf-8')}" for path in whole_files]
 
     declarations_in = cache(_declarations)

@@ -14,6 +14,8 @@ A source reads a record in five steps. Each has its own files, and knows nothing
 call a model, and `whole_records.py` and `passed_on.py` have the special cases of pydantic. What a source wants from its
 rows is a frozen `SourceOptions` in its `Fields`, and `find_needs` tells the source how much of a record to fetch.
 
+`arrow_json/` is a shortcut in C for SQL, between plain JSON and Arrow columns.
+
 A model's code runs once per record, in the spout. Each reader rebuilds an equal instance from the row and its
 remainder, by a *recipe* that says which code has to run again.
 """

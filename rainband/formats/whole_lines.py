@@ -18,7 +18,9 @@ ROWS_AT_ONCE: Final = 256  # they stay in the processor's cache
 def encode_lines(tups: Sequence[Tuple], times: str | None) -> list[bytes]:
     """Return pieces with one line for each tuple, which may be a whole row. Raises ValueError or TypeError."""
     if isinstance(tups, TableRows):
-        return [json_lines(part.to_columns(), times) for part in tups.split()]
+        from rainband.formats.arrow_json.writing import encode_table  # which needs pyarrow
+
+        return encode_table(tups, times)
     pieces: list[bytes] = []
     for start in range(0, len(tups), ROWS_AT_ONCE):
         block = list(tups[start : start + ROWS_AT_ONCE])

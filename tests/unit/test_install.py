@@ -13,6 +13,7 @@ CHECKOUT = {
     "rainband/build.py": "HOT = ('rainband/hot.py',)\n",
     "rainband/hot.py": "from rainband import Limit, whole\nfrom rainband.limits import ROWS\ndef run(): return 1\n",
     "rainband/twin.h": "int twin;\n",
+    "rainband/scanner.c": "int scan;\n",
     "rainband/limits.py": (
         "from rainband.units import KILO, Size, unrelated\n"
         "ROWS: Final = 4 * KILO\n"
@@ -61,6 +62,7 @@ def edit(installer, name, old, new):
     [
         ("rainband/hot.py", "return 1", "return 2", True),
         ("rainband/twin.h", "int", "long", True),
+        ("rainband/scanner.c", "int", "long", True),
         ("rainband/limits.py", "4 *", "5 *", True),
         ("rainband/units.py", "1000", "1024", True),
         ("rainband/units.py", "bytes: int", "bytes: float", True),
