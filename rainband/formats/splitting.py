@@ -61,6 +61,8 @@ class JoinedLines(Sequence[bytes]):
         return self.length
 
     def __getitem__(self, index: Any) -> Any:
+        if index == self.length - 1 >= 0:  # SQL samples the last line of each block
+            return self.data[self.data.rfind(b"\n", 0, -1) + 1 : -1]
         return self.lines[index]
 
     def __iter__(self) -> Iterator[bytes]:

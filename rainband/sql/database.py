@@ -24,6 +24,7 @@ Connection = duckdb.DuckDBPyConnection
 QUERY_ERROR = duckdb.Error
 NO_DOWNLOADS = {"autoinstall_known_extensions": False, "autoload_known_extensions": False}
 FUNCTION_NUMBERS = count()
+IS_NULL = "is NULL, but is declared NOT NULL"
 IN_FUNCTION = "Python exception occurred while executing the UDF: "
 
 
@@ -134,7 +135,7 @@ def empty(columns: Columns) -> str:
 
 def not_null(name: str) -> str:
     """The value of a column. It fails for NULL."""
-    problem = literal(f"{name} is NULL, but is declared NOT NULL")
+    problem = literal(f"{name} {IS_NULL}")
     return f"CASE WHEN {quote(name)} IS NULL THEN error({problem}) ELSE {quote(name)} END"
 
 

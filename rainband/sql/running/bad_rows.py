@@ -10,7 +10,7 @@ from random import Random
 import duckdb
 from sqlglot import exp
 
-from rainband.sql.database import Connection, reason
+from rainband.sql.database import IS_NULL, Connection, reason
 from rainband.sql.plan import INPUT, NUMBER
 from rainband.sql.syntax import (
     Node,
@@ -72,10 +72,16 @@ def bad_rows(connection: Connection, statements: Sequence[str], attempt: Attempt
     for expression, indexes in list(_suspects(connection, statements)):
         samples = [by_halving(attempt, [index]) for index in indexes[:SAMPLES]]
         if all(samples):  # or else DuckDB never computes that expression for them
-            bad |= dict.fromkeys(indexes, f"{expression} cannot be computed")
+            bad |= dict.fromkeys(indexes, _describe_failure(expression, samples))
         for sample in samples:
             bad |= sample
     return bad | by_halving(attempt, [index for index in range(size) if index not in bad])
+
+
+def _describe_failure(expression: str, samples: Sequence[dict[int, str]]) -> str:
+    """Return the error of the rows that were not tried alone. That of NOT NULL is the same for every row."""
+    error, *other_errors = {error for sample in samples for error in sample.values()}
+    return error if error.endswith(IS_NULL) and not other_errors else f"{expression} cannot be computed"
 
 
 def _suspects(connection: Connection, statements: Sequence[str]) -> Iterator[tuple[str, list[int]]]:

@@ -6,7 +6,7 @@ import json
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from difflib import SequenceMatcher, get_close_matches
-from itertools import islice
+from itertools import chain, islice
 from typing import Any
 
 from rainband.formats import Decoder, Fields, Json
@@ -18,7 +18,7 @@ from rainband.sql.connectors import arguments_of, is_debezium, json_form
 from rainband.sql.plan import Table
 from rainband.sql.running.tables import Arrow
 
-FIRST_RECORDS = 1000  # are all examined. After them, only the last one of each block is
+FIRST_RECORDS = 1000  # are all examined. After them, only the last one of each block is, and those with a suspect key
 SUSPECTS_MAX = 10  # rejected and empty rows that are examined in each batch
 COMPARISONS_MAX = 20_000  # of a column with a key, because keys may be data
 SIMILARITY_MIN = 0.8
@@ -52,12 +52,19 @@ class ColumnWatch:
         self.records_left = FIRST_RECORDS
         self.comparisons_left = COMPARISONS_MAX
         self.layouts: set[tuple[str, ...]] = set()  # the keys of the records that were compared
+        self.known_keys: set[str] = set()  # that were compared with the columns
         self.unrelated: set[tuple[str, str]] = set()  # a column and a key that one record has both of
         self.misspelt: set[str] = set()
         self.has_reported_no_match = False
 
-    def check(self, blocks: Sequence[Block], table: Arrow, rows: Sequence[Any], bad: Collection[int]) -> None:
-        """Examine the `blocks` that became `table`. `rows` has a result for each record, unless pyarrow read them."""
+    def check(
+        self, blocks: Sequence[Block], table: Arrow, rows: Sequence[Any], bad: Collection[int], json_keys: set[str]
+    ) -> None:
+        """Examine the `blocks` that became `table`.
+
+        `rows` has the result of each record that was decoded singly. `json_keys` are keys that the records are known to
+        have, so that a misspelling is found wherever it is.
+        """
         columns_with_nulls = sum([column.null_count > 0 for column in table.columns])
         if not self.places or not (columns_with_nulls or bad):
             return
@@ -65,7 +72,7 @@ class ColumnWatch:
         if columns_with_nulls >= len(self.places) and not self.has_reported_no_match:
             suspects += islice(self._find_empty(rows), SUSPECTS_MAX)
         candidates: dict[tuple[str, str], str] = {}
-        for block, index in self._sample(blocks, suspects):
+        for block, index in chain(self._sample(blocks, suspects), self._find_suspect_keys(blocks, json_keys)):
             record = self._read(block, index)
             if record and (keys := tuple(map(str, record))) not in self.layouts:
                 candidates = self._compare(record, keys, block.origin(index)) | candidates
@@ -92,6 +99,17 @@ class ColumnWatch:
             if size:
                 yield from [(block, index) for index in sorted({*range(first), *block_suspects, size - 1})]
 
+    def _find_suspect_keys(self, blocks: Sequence[Block], json_keys: set[str]) -> Iterator[tuple[Block, int]]:
+        """Yield the records with a key that resembles a column, and that no examined record has had."""
+        columns = self.columns.names
+        if self.comparisons_left <= 0:
+            return
+        new_keys = sorted(json_keys.difference(self.known_keys, columns))[: self.comparisons_left // len(columns)]
+        self.known_keys.update(new_keys)
+        for key in sorted({key for column in columns for key in find_similar(column, new_keys)}):
+            yield from islice(_find_records(blocks, key), FIRST_RECORDS)
+        self.comparisons_left -= len(columns) * len(new_keys)
+
     def _read(self, block: Block, index: int) -> Mapping[Any, Any] | None:
         """Return a record by its keys, or None if it has none."""
         try:
@@ -114,6 +132,7 @@ class ColumnWatch:
         if self.comparisons_left <= 0:
             return {}
         self.layouts.add(keys)
+        self.known_keys.update(keys)
         read = {place for column_places in places.values() for place in column_places}
         unread = [key for place, key in enumerate(keys) if place not in read]
         self.comparisons_left -= len(places) * max(1, len(unread))
@@ -150,6 +169,16 @@ class ColumnWatch:
             if isinstance(value, dict) and (path := self._find_wrapped(value)):
                 return [key, *path]
         return []
+
+
+def _find_records(blocks: Sequence[Block], key: str) -> Iterator[tuple[Block, int]]:
+    """Yield the JSON records that mention `key`."""
+    escaped = json.dumps(key).encode()
+    unescaped = json.dumps(key, ensure_ascii=False).encode(errors="replace")
+    for block in blocks:
+        for index, record in enumerate(block.records):
+            if isinstance(record, bytes) and (escaped in record or unescaped in record):
+                yield block, index
 
 
 def find_similar(column: str, keys: Sequence[str]) -> list[str]:

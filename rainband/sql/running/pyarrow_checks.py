@@ -1,0 +1,83 @@
+"""Refuses what pyarrow reads differently than a source does. Each check raises ValueError.
+
+A batch is decoded record by record if pyarrow cannot read it. So without these checks, a record's result would depend
+on whether it has a bad neighbour.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import deque
+from collections.abc import Iterable, Iterator, Sequence
+from datetime import date
+from typing import Any
+
+import msgspec
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from rainband.formats.script_types import SQL_UUID
+from rainband.sql.running.tables import Arrow
+
+EARLY_DATE = np.datetime64(date(1, 1, 2))  # no offset moves a time of the year 0 beyond it
+NEGATIVE_ZERO = re.compile(rb"-0\s*[,\]}]")
+
+_skip_value = msgspec.json.Decoder(msgspec.Raw).decode
+
+
+def check_syntax(records: Sequence[bytes]) -> None:
+    """Check that each record is one JSON value. pyarrow ignores where records end, and typos in unread fields."""
+    if not (_are_valid(records) or _are_valid(map(_without_constants, records))):
+        raise ValueError("a record is not JSON")
+
+
+def _are_valid(records: Iterable[bytes]) -> bool:
+    try:
+        deque(map(_skip_value, records), maxlen=0)
+    except (msgspec.DecodeError, RecursionError):
+        return False
+    return True
+
+
+def _without_constants(record: bytes) -> bytes:
+    """Replace NaN and Infinity, which only msgspec rejects, with something that is valid in the same places."""
+    return record.replace(b"NaN", b"[]").replace(b"-Infinity", b"[]").replace(b"Infinity", b"[]")
+
+
+def check_values(table: Arrow, data: bytes) -> None:
+    """Check the `table` that pyarrow has made of the JSON in `data`. That is searched only if a value is suspect."""
+    for column in table.columns:
+        for values in _find_leaves(column):
+            if _has_early_date(values) and b'"0000-' in data:
+                raise ValueError("Python has no year 0")
+            if _has_negative_zero(values) and NEGATIVE_ZERO.search(data):
+                raise ValueError("for Python, -0 is an integer, which has no sign")
+
+
+def _find_leaves(values: Any) -> Iterator[Any]:
+    if pa.types.is_struct(values.type):
+        for field in values.flatten():
+            yield from _find_leaves(field)
+    elif pa.types.is_list(values.type):
+        yield from _find_leaves(pc.list_flatten(values))
+    else:
+        yield values
+
+
+def _has_early_date(values: Any) -> bool:
+    is_dated = pa.types.is_date(values.type) or (pa.types.is_timestamp(values.type) and values.type.unit != "ns")
+    return is_dated and bool((values.to_numpy() < EARLY_DATE).any())
+
+
+def _has_negative_zero(values: Any) -> bool:
+    if not pa.types.is_floating(values.type):
+        return False
+    numbers = values.to_numpy()
+    return bool(np.signbit(numbers[numbers == 0]).any())
+
+
+def check_uuids(values: Any) -> None:
+    """Check the text of a UUID column. The query would also reject a bad one, but could not say where it is from."""
+    if not pc.all(pc.match_substring_regex(values, f"^(?:{SQL_UUID.pattern})$"), min_count=0).as_py():
+        raise ValueError("a text is not a UUID")

@@ -1,0 +1,136 @@
+"""A JSON record gives the same row, dead letter and notice, whichever decoder its neighbours cause to be used."""
+
+import json
+from datetime import datetime
+from random import Random
+from uuid import UUID
+
+import pytest
+
+from kit.arrow_json import (
+    SPELLERS,
+    check_decoding,
+    check_random_records,
+    draw_members,
+    get_decoder,
+    join_members,
+    make_block,
+    make_decoder,
+)
+from rainband import LocalCluster
+from rainband.formats.arrow_json import scanning
+from rainband.sql import Query
+
+needs_scanner = pytest.mark.skipif(scanning.scan_records is None, reason="the scanner is not compiled")
+PLAIN = b'{"id":1}'
+NEIGHBOURS = {"plain": [PLAIN] * 8, "one bad": [PLAIN] * 7 + [b"{"], "mostly bad": [PLAIN] + [b"{"] * 7}
+ZERO_UUID = "00000000-0000-0000-0000-000000000000"
+REFUSED = object()
+
+
+@pytest.fixture(params=["scanner", "pyarrow"])
+def decoder_for(request, monkeypatch):
+    """Returns the decoder for a type, with or without the scanner."""
+    if request.param == "scanner" and scanning.scan_records is None:
+        pytest.skip("the scanner is not compiled")
+
+    def prepare(kind):
+        if request.param == "pyarrow":
+            monkeypatch.setattr(get_decoder(kind).scanner, "plan", None)
+        return get_decoder(kind)
+
+    return prepare
+
+
+@pytest.mark.slow
+def test_random_records_are_decoded_as_in_python(decoder_for):
+    for kind in SPELLERS:
+        decoder_for(kind)
+        random = Random(kind)
+        for _ in range(40):
+            check_random_records(random, kind)
+
+
+@needs_scanner
+@pytest.mark.parametrize("kind", SPELLERS)
+def test_the_scanner_takes_every_plain_record(kind):
+    random = Random(0)
+    records = [join_members(random, draw_members(random, kind)) for _ in range(100)]
+    scanned = get_decoder(kind).scanner.scan([records], allows_other_keys=True, others_max=0)
+    assert len(scanned.table) == 100
+
+
+@needs_scanner
+def test_the_scanner_lists_the_other_records_and_the_unread_keys():
+    scanner = get_decoder("VARCHAR").scanner
+    records = [b'{"id":1,"\\u00e9":0}', None, b'{"the_value":"\xff"}', b'{"id":2,"id":3}', b'{"id":4}\n', b"{}"]
+    scanned = scanner.scan([records], allows_other_keys=True, others_max=4)
+    assert scanned.table["id"].to_pylist() == [1, 4]
+    assert scanned.others == [1, 2, 3, 5]
+    assert scanned.list_unread_keys() == ["é"]
+    assert scanner.scan([records], allows_other_keys=False, others_max=5).others == [0, 1, 2, 3, 5]
+    assert scanner.scan([records], allows_other_keys=True, others_max=3) is None
+
+
+@pytest.mark.parametrize(
+    ("kind", "text", "expected"),
+    [
+        ("TIMESTAMP", '"2026-05-01T10:00:00.123456789"', datetime(2026, 5, 1, 10, 0, 0, 123456)),
+        ("TIMESTAMP", '"2026-05-01T23:59:59.9999999Z"', datetime(2026, 5, 1, 23, 59, 59, 999999)),
+        ("TIMESTAMP", '"0000-05-01T10:00:00"', REFUSED),
+        ("DATE", '"0000-05-01"', REFUSED),
+        ("STRUCT(seen TIMESTAMP)", '{"seen":"0000-05-01T10:00:00"}', REFUSED),
+        ("STRUCT(seen TIMESTAMP)", '{"seen":1777629600000000000}', REFUSED),
+        ("DOUBLE", "-0", 0.0),
+        ("DOUBLE", "-0.0", -0.0),
+        ("DOUBLE[]", "[-0]", [0.0]),
+        ("DOUBLE", "-Infinity", float("-inf")),
+        ("BIGINT", '5,"unread":nul', REFUSED),
+        ("BIGINT", '5,"unread":NaN', 5),
+        ("UUID", '"unknown"', REFUSED),
+        ("UUID", f'"{{{ZERO_UUID}}}"', UUID(ZERO_UUID)),
+    ],
+)
+def test_a_record_does_not_depend_on_its_neighbours(decoder_for, kind, text, expected):
+    decoder = decoder_for(kind)
+    for neighbours in NEIGHBOURS.values():
+        table, bad = decoder.decode([make_block(decoder, [f'{{"id":2,"the_value":{text}}}'.encode(), *neighbours])])
+        assert (0 in [index for _, index, _ in bad]) == (expected is REFUSED)
+        if expected is not REFUSED:
+            value = table["the_value"][0].as_py()
+            assert repr(UUID(value) if kind == "UUID" else value) == repr(expected)
+
+
+def test_a_blank_message_does_not_make_up_for_one_with_two_objects(decoder_for):
+    decoder = decoder_for("BIGINT")
+    check_decoding(decoder, [make_block(decoder, [*[PLAIN] * 8, PLAIN * 2, b""], as_lines=False)])
+
+
+def test_every_null_in_a_required_column_gets_the_same_error():
+    decoder = make_decoder({"id": "BIGINT", "name": "VARCHAR"}, required=("name",))
+    records = [b'{"id":1,"name":"a"}', b'{"id":"2"}', *[b'{"id":3}', b'{"id":4,"name":"b"}'] * 20]
+    table, bad = decoder.decode([make_block(decoder, records)])
+    assert len(table) == 21
+    assert [index for _, index, _ in bad] == [1, *range(2, 42, 2)]
+    assert {str(error) for _, _, error in bad} == {"name is NULL, but is declared NOT NULL"}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_compiled", [pytest.param(True, marks=needs_scanner), False])
+@pytest.mark.parametrize("neighbour", ['{"id": 0, "amount": 1}', "{"])
+def test_rare_mistakes_in_the_middle_of_a_file_are_reported_with_their_lines(
+    tmp_path, monkeypatch, is_compiled, neighbour
+):
+    if not is_compiled:
+        monkeypatch.setattr(scanning, "scan_records", None)
+    lines = [json.dumps({"id": number, "amount": 1, "token": ZERO_UUID}) for number in range(3000)]
+    lines[1500:1503] = ['{"id": 0, "amuont": 1}', '{"id": 0, "amount": 1, "token": "lost"}', neighbour]
+    path = tmp_path / "events.jsonl"
+    path.write_text("\n".join([*lines, ""]))
+    script = f"""CREATE TABLE events (id BIGINT, amount BIGINT, token UUID) WITH (connector = 'file', path = '{path}');
+        SELECT count(token), sum(amount) FROM events"""
+    with LocalCluster(virtual_clock=True) as cluster:
+        running = cluster.submit(Query(script).topology("events"))
+        running.wait_drained(60)
+        assert f"{path} line 1502" in [letter.origin for letter in running.dead_letters().letters]
+        assert any(f"{path} line 1501, which has the unread key 'amuont'" in each.error for each in running.errors())
