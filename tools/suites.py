@@ -109,6 +109,7 @@ WEEKLY = {
     "long-integration": f"{LONG} {BUILT} {BY_FILE} --timeout=7200 tests/integration",
     "long-faults": f"{LONG} {BUILT} {BY_FILE} --timeout=7200 tests/faults",
     "long-simulations": f"{LONG} {PLAIN} {BY_TEST} --timeout=7200 tests/simulation",
+    "fuzzers": f"{BIN}/python tools/fuzz_json.py",
     "soaks": f"{SOAKS['recovery']} --kills 30; {SOAKS['faults']} --minutes 5",
     "hadoop": f"make .venv/stores; {LONG} {BUILT} {BY_FILE} --timeout=1800 {' '.join(ON_HADOOP)}",
     "stores": f"""make .venv/stores

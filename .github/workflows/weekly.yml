@@ -19,6 +19,7 @@ jobs:
           - {suite: long-integration, cache: full}
           - {suite: long-faults, cache: full}
           - {suite: long-simulations, cache: full}
+          - {suite: fuzzers, cache: full}
           - {suite: soaks, cache: full}
           - {suite: beam, cache: full}
           - {suite: stores}
