@@ -13,13 +13,13 @@ from rainband.streams.functions import function_of
 from rainband.streams.steps import Head, Placement, Read, Shape, Step
 from rainband.streams.traits import PASSES_ON, Order, Output, Traits
 from rainband.tables.bolt import Asking, EnrichBolt, check_arguments, check_asking
-from rainband.topology.order_warnings import REPEATED_LOOKUPS
 
 if TYPE_CHECKING:
     from rainband.streams.stream import Stream
 
 BATCHES: dict[str, object] = {"topology.batch.size": 4096}
 CALLS_PER_BATCH = 8  # with a rate, because no element of a batch goes on before its last call
+REPEATED_LOOKUPS = "repeated-lookups"
 
 
 class EnrichOptions(Placement, Asking, total=False):
@@ -65,8 +65,9 @@ class EnrichSteps(Steps, EnrichBolt):
     checks_call_options = True
 
     @property
-    def _has_cache(self) -> bool:
-        return bool(self.cache_rows and (self.cache_s or self._asking.get("cache_miss_s")))
+    def _warns_of_lookups(self) -> bool:
+        has_cache = bool(self.cache_rows and (self.cache_s or self._asking.get("cache_miss_s")))
+        return has_cache and REPEATED_LOOKUPS not in self.ignore_warnings
 
     def prepare(self, context: TopologyContext) -> None:
         Steps.prepare(self, context)

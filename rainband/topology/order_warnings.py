@@ -12,8 +12,6 @@ from rainband.topology.plan import PARALLELISM_MAX, ComponentPlan, Plan
 from rainband.topology.roles import PASSES
 from rainband.topology.row_order import Need, find_breaks, find_needs, list_row_inputs, role_of
 
-REPEATED_LOOKUPS = "repeated-lookups"
-
 
 def warn_of_order(declaration: Declaration, plan: Plan) -> Iterator[str]:
     """Yield a warning for each bolt whose tasks break an order, and for each that pays for keeping one."""
@@ -25,11 +23,11 @@ def warn_of_order(declaration: Declaration, plan: Plan) -> Iterator[str]:
         yield f"{warning} ({', and '.join(places)})" if places else warning
     for declared in declaration.components:
         step = plan.components[declared.id]
-        if step.follows_input and _warns_of_lookups(declared.snapshot.original):
+        if step.follows_input and getattr(declared.snapshot.original, "_warns_of_lookups", False):
             yield (
                 f"'{step.id}' follows its input to keep the order, so each of its {step.tasks} tasks looks up and "
                 f"caches every key that it sees. If the order does not matter, give it ordered=False. To silence "
-                f"this, give it ignore_warnings=[\"{REPEATED_LOOKUPS}\"] ('{step.id}' is at {declared.site})"
+                f"this, give it ignore_warnings=[\"repeated-lookups\"] ('{step.id}' is at {declared.site})"
             )
         is_split_off = any(source.is_forwarded for source in step.inputs)
         if declared.sizing is Sizing.IN_ORDER and step.tasks < declared.parallelism and not is_split_off:
@@ -64,11 +62,6 @@ def describe_spreading(plan: Plan, name: str) -> str:
     if plan.components[name].is_sql:
         return _describe_waiver(plan, find_needs(plan.components)[name])
     return f"give '{name}' ordered=False"
-
-
-def _warns_of_lookups(bolt: object) -> bool:
-    """Whether it is an `enrich` with a cache, and has not been silenced."""
-    return getattr(bolt, "_has_cache", False) and REPEATED_LOOKUPS not in getattr(bolt, "ignore_warnings", ())
 
 
 def _describe_site(declared: DeclaredComponent) -> str:
