@@ -13,7 +13,7 @@ from rainband.records.heartbeats import TASK_MEASURES, WorkerState
 from rainband.records.history import ComponentPoint, HistoryPoint, WorkersPoint
 from rainband.records.statistics import Statistics
 
-COUNTS = ("emitted", "acked", "failed", "lost", "errors")
+COUNTS = ("emitted", "untracked", "acked", "failed", "lost", "errors")
 TALLIES = ("dead_letters", "late")  # they continue over deploys
 COMPONENT_COUNTS = [
     name for name, kind in TASK_MEASURES.items() if kind.is_cumulative and name in ComponentPoint.__struct_fields__

@@ -80,6 +80,8 @@ class HistoryPoint(Record, frozen=True):
     """When a new version was submitted, if that happened in this period."""
     workers: WorkersPoint | None = None
     """The memory and CPU of its workers, if known."""
+    untracked: int = 0
+    """Rows that the spouts emitted without tracking them."""
 
 
 class History(Record, frozen=True, tag="history"):

@@ -31,6 +31,34 @@ DRAW_A_LOOP = """async (width) => {
   return [all(".edge-label.feedback").map((label) => label.title), cut];
 }"""
 
+# The page of a topology with 25 components in 13 layers, whose workers have not reported any edges yet.
+DRAW_A_LARGE_GRAPH = """(async () => {
+  const [{ TopologyPage }, { render }] = await Promise.all([import("./topology.js"), import("./dom.js")]);
+  const now = await (await fetch("/api/topologies/shop")).json();
+  const names = Array.from({ length: 25 }, (_, index) => `validate-step-${index}`);
+  const components = Object.fromEntries(names.map((name) => [name, { ...now.components.parse, component: name }]));
+  const edges = names.slice(1).map((target, at) => ({ source: names[at - at % 2], stream: "default", target }));
+  const main = document.body.appendChild(document.createElement("main"));
+  document.getElementById("page").hidden = true;
+  const page = new TopologyPage({ name: "shop" }, () => render(main, page.view()));
+  page.close();
+  Object.assign(page, { followed: now.topology_id, plan: { components: {}, edges, steps: [] }, isPlanKnown: true });
+  page.stream.take({ ...now, components, edges: [] });
+})()"""
+SHOW_LARGE_IDS = """(async () => {
+  const modules = await Promise.all(["./json.js", "./results.js", "./dom.js"].map((path) => import(path)));
+  const [{ parse }, { Results }, { render }] = modules;
+  const results = new Results(() => {}, true);
+  results.chosen.shape = "Table";
+  results.show(parse(`[
+    {"id": 1234567890123456788, ">a": [-9007199254740993, 0.1234567890123456]},
+    {"id": 1234567890123456789, ">a": [1e21]}
+  ]`), { sorts: true });
+  const room = document.createElement("div");
+  render(room, results.view());
+  return [...room.querySelectorAll("tr")].map((row) => [...row.children].map((cell) => cell.textContent));
+})()"""
+
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[LocalCluster]:
@@ -226,6 +254,37 @@ def test_the_graph_shows_streams_feedback_and_long_names(address, browser):
         labels, cut = browser.run(f"({DRAW_A_LOOP})({width})")
         assert labels == [f"outlinks: {arrow}\u00a0shuffle"]
         assert cut == []
+
+
+def test_a_large_graph_fits_the_window_can_be_enlarged_and_has_the_edges_of_its_plan(address, browser):
+    browser.resize(1366, 768)
+    browser.open(f"{address}#/cluster")
+    browser.until_text("slots in use")
+    browser.run(DRAW_A_LARGE_GRAPH)
+    browser.until_true("document.querySelectorAll('.node').length === 25")
+    assert browser.run("document.querySelectorAll('.edge').length") == 24
+    room = "document.querySelector('.room')"
+    fits = f"{room}.scrollWidth <= {room}.clientWidth && {room}.scrollHeight <= {room}.clientHeight"
+    assert browser.run(f"{fits} && {room}.clientHeight < innerHeight")
+    browser.run("document.querySelector('[title=\"Zoom in\"]').click()")
+    assert browser.run(f"!({fits}) && document.querySelectorAll('.ring').length === 25")
+    browser.run("document.querySelector('.zoom [aria-pressed]').click()")
+    assert browser.run(fits)
+
+
+def test_errors_are_above_the_graph(address, browser):
+    browser.open(f"{address}#/topology/shop/")
+    browser.until_true("!!document.querySelector('.errors + .picture .node')")
+
+
+def test_large_integers_and_the_names_of_columns_are_exact(address, browser):
+    browser.open(f"{address}#/cluster")
+    browser.until_text("slots in use")
+    assert browser.run(SHOW_LARGE_IDS) == [
+        ["id", ">a"],
+        ["1234567890123456788", "[-9007199254740993,0.1234567890123456]"],
+        ["1234567890123456789", "[1e+21]"],
+    ]
 
 
 def test_the_delay_of_a_sink_starts_at_its_window(address, browser):

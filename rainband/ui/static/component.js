@@ -6,7 +6,6 @@ import { errorList } from "./errors.js";
 import { bytes, count, latency, number, rate, share } from "./format.js";
 import { Held, WRITER } from "./held.js";
 import { factsOfState } from "./state.js";
-import { withGroupings } from "./steps.js";
 import { ackTerms, bar, delayStart, labelOf, latencyTitle, table } from "./words.js";
 
 const SHOWN = 50;
@@ -28,7 +27,7 @@ export function component(page, now) {
         { name: "p50", kind: "first", of: of("p50_s") }, { name: "p99", kind: "second", of: of("p99_s") }] }),
       chart({ title: "Task utilization", ...period, unit: share, lines: [{ name: "busy", kind: "first", of: of("busy") }, { name: "blocked", kind: "waits", of: of("blocked") }] })),
     streams(now, page), tasksOf(now, name, spout), own(one),
-    page.profile.view(name), errorList(page.errors.filter((error) => error.component === name), earlierErrors, now.labels), page.actions.allowed && page.tap.view(name));
+    page.profile.view(name), errorList(page.errors.filter((error) => error.component === name), earlierErrors, now.labels, "h3"), page.actions.allowed && page.tap.view(name));
 }
 
 /** A step of SQL may run as several components, of which the graph leads to one. */
@@ -56,8 +55,8 @@ function deliveryOf({ delivery, delay }, start) {
   return [`writes ${delivery.replaceAll("-", " ")}`, delay.count > 0 && `delay p50 ${latency(delay.p50_s)} and p99 ${latency(delay.p99_s)} from ${start}`];
 }
 
-function streams(now, { part: name, link, plan }) {
-  const rows = withGroupings(now, plan).edges.filter((edge) => edge.target === name || edge.source === name).map((edge) => {
+function streams(now, { part: name, link }) {
+  const rows = now.edges.filter((edge) => edge.target === name || edge.source === name).map((edge) => {
     const comes = edge.target === name;
     const other = comes ? edge.source : edge.target;
     const stream = edge.stream === "default" ? "" : ` (${edge.stream})`;
@@ -89,7 +88,7 @@ function tasksOf(now, name, spout) {
 /** The component's own metrics. */
 function own(one) {
   const gauges = Object.entries(one.gauges).map(([name, by]) => [name, "gauge", Object.values(by).map((value) => number(value)).slice(0, 8).join(", ")]);
-  const counters = Object.entries(one.counters).map(([name, value]) => [name, "counter", number(value)]);
+  const counters = Object.entries(one.counters).map(([name, value]) => [name, "counter", /^\d+$/.test(value) ? BigInt(String(value)).toLocaleString("en-US") : number(value)]);
   const histograms = Object.entries(one.histograms).map(([name, found]) => [name, "histogram", `${number(found.count)} values, p50 ${found.p50.toPrecision(3)}, p99 ${found.p99.toPrecision(3)}`]);
   const rows = [...counters, ...gauges, ...histograms].map((cells) => ({ key: cells.join(" ").slice(0, 60), cells }));
   return table("Custom metrics", ["Name", "Kind", "Value"], rows);

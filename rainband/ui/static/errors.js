@@ -12,15 +12,15 @@ const isWarning = (error) => !error.count && !OUTAGES.includes(error.code);
 /** Whether an error says something about the present. */
 export const isRecent = (error, seconds = RECENT_S) => Date.now() / 1000 - error.at < seconds;
 
-/** `earlier` are the events with the errors of earlier versions. */
-export function errorList(errors, earlier, labels) {
+/** `earlier` are the events with the errors of earlier versions. `heading` is the tag of its title. */
+export function errorList(errors, earlier, labels, heading) {
   if (!errors.length && !earlier.length) return null;
   // Current errors come first: an outage, which explains the others and has no count, and then the most frequent.
   const sorted = errors.toSorted((a, b) => isRecent(b) - isRecent(a) || !b.count - !a.count || b.count - a.count);
   const failures = sorted.filter((error) => !isWarning(error));
   const warnings = sorted.filter(isWarning);
   return h("section", { key: "errors", class: "errors" },
-    failures.length > 0 && [h("h3", { key: "title" }, "Errors"), failures.map((error) => one(error, labels))],
+    failures.length > 0 && [h(heading, { key: "title", class: "minor" }, "Errors"), failures.map((error) => one(error, labels))],
     warnings.length > 0 && h("details", { key: "warnings", class: "warnings" },
       h("summary", null, count(warnings.length, "warning")), warnings.map((warning) => one(warning, labels))),
     earlier.length > 0 && h("details", { key: "earlier", class: "warnings earlier" },

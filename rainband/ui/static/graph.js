@@ -3,29 +3,29 @@
 import { h } from "./dom.js";
 import { byName, count, latency, number, rate, share, totals } from "./format.js";
 import { verdictOf } from "./health.js";
-import { layOut } from "./layout.js";
+import { shapeOf } from "./shape.js";
 import { totalOut } from "./steps.js";
 import { ackTerms, isFinished, labelOf } from "./words.js";
 
-const NODE = { width: 176, least: 156, narrow: 144, height: 102 };
-const GAP = { along: 56, least: 72, across: 16, down: 56 }; // the gaps along the flow have room for the name of a grouping
-const NAME = { letters: 14, line: 16, padding: 26 }; // a name of this length may need a second line
+const NAME = { letters: 14, line: 16, padding: 26, size: 13 }; // a name of this length may need a second line
+const OVERVIEW_NAME = { letters: 11, line: 14, padding: 12, size: 11 };
 const STREAMS = { lines: 3, letters: 24 };
 const FEEDBACK_GAP = 44; // keeps an edge that leads back, and its label, apart from the others
 const ARROW = 9;
 const LABEL = { letter: 6.4, line: 13 };
-const LANE = 14; // of the thickest edge, with the space beside it
 const THINNEST = 1.5;
 const PLAIN = 3; // between steps, whose rows are not counted
-const SMALLEST = 0.8;
 const CELLS = 32;
 
-/** `now` are Statistics, `width` is the available width, and `chosen` has the components whose details are shown. `erring` have recent errors. */
-export function graph(now, width, chosen, link, erring) {
+/**
+ * `now` are Statistics, `width` is the available width, and `chosen` has the components whose details are shown.
+ * `erring` have recent errors. The last argument is a Zoom.
+ */
+export function graph(now, width, chosen, link, erring, { height = Infinity, level = null } = {}) {
   const edges = joined(now);
   const names = Object.keys(now.components).filter((name) => now.components[name].what || !name.startsWith("__")).sort(byName);
-  const hasLongName = names.some((name) => labelOf(now.labels, name).length >= NAME.letters);
-  const shape = shapeOf(names, edges, width, NODE.height + (hasLongName ? NAME.line : 0));
+  const pairs = edges.map((edge) => [edge.source, edge.target]);
+  const shape = shapeOf(names, pairs, { width, height, level }, spaceForText(names.map((name) => labelOf(now.labels, name)), edges));
   const busiest = Math.max(1e-9, ...edges.map((edge) => edge.tuples_per_s));
   const thickest = Math.max(THINNEST, 0.8 * shape.lane);
   const thickness = (edge) => (edge.isPlain ? PLAIN : THINNEST + (thickest - THINNEST) * Math.sqrt(edge.tuples_per_s / busiest));
@@ -35,11 +35,11 @@ export function graph(now, width, chosen, link, erring) {
   const flowing = paths.filter((_, index) => edges[index].tuples_per_s > 0).join("");
   const tasks = Map.groupBy(now.tasks, (task) => task.component);
   const style = { height: `${shape.height}px`, width: `${shape.width}px`, zoom: shape.zoom };
-  return h("div", { class: shape.down ? "graph down" : "graph", style },
+  return h("div", { class: ["graph", shape.down && "down", shape.isOverview && "overview"].filter(Boolean).join(" "), style },
     h("svg", { width: shape.width, height: shape.height, "aria-hidden": "true" },
       edges.map((edge, index) => line(edge, paths[index], arrowOf(shape, routes[index], thickness(edge)), thickness(edge), now.labels, leadsBack(shape, index))),
       h("path", { key: "flow", class: "flow", d: flowing })),
-    groupingLabels(shape, edges, routes, thickness),
+    !shape.isOverview && groupingLabels(shape, edges, routes, thickness),
     names.map((name) => node(now, name, tasks.get(name) ?? [], shape, chosen.includes(name), link(name), erring.has(name))));
 }
 
@@ -60,44 +60,16 @@ function joined(now) {
   return [...found.values()].sort((a, b) => (a.source + a.target < b.source + b.target ? -1 : 1));
 }
 
-let known = { key: "" };
-
-/** The layout. It is cached, because it depends only on the plan and the width. `tall` is the height of a node. */
-function shapeOf(names, edges, width, tall) {
-  const pairs = edges.map((edge) => [edge.source, edge.target]);
+/** The additional space that long names and the names of streams need. */
+function spaceForText(labels, edges) {
   const streams = edges.map(streamsOf);
-  const key = JSON.stringify([names, pairs, streams, width, tall]);
-  if (known.key === key) return known;
-  const most = Math.max(1, ...[0, 1].flatMap((end) => [...Map.groupBy(pairs, (pair) => pair[end]).values()].map((group) => group.length)));
-  const laneOn = (side) => Math.min(LANE, (side - 14) / most); // all edges of a component must fit on its side
-  const lane = laneOn(tall);
-  const flat = layOut(names, pairs, { size: tall, gap: GAP.across, widest: 6, lane });
-  const gap = Math.max(GAP.least, ...streams.flat().map((name) => Math.min(STREAMS.letters, name.length) * LABEL.letter + 2 * ARROW));
-  const gapDown = GAP.down + 2 * LABEL.line * Math.max(0, ...streams.map((names) => Math.min(STREAMS.lines, names.length)));
-  const least = flat.layers * NODE.least + (flat.layers - 1) * gap;
-  // Shrink a little before changing the direction, but not so much that the text cannot be read.
-  const zoom = Math.min(1, width / least);
-  known = zoom >= SMALLEST ? { ...flat, ...sideways(flat, Math.max(width, least), gap), zoom, lane } : downwards(names, pairs, width, laneOn(NODE.narrow), tall, gapDown);
-  return Object.assign(known, { key, tall });
-}
-
-function sideways(found, width, leastGap) {
-  const gaps = Math.max(1, found.layers - 1);
-  const node = Math.min(NODE.width, (width - gaps * leastGap) / found.layers);
-  const gap = Math.min(Math.max(leastGap, 2.4 * GAP.along), (width - found.layers * node) / gaps);
-  const step = node + gap;
-  return { down: false, node, step, width: found.layers * node + (found.layers - 1) * gap, height: found.breadth };
-}
-
-/** On a narrow screen the flow goes down, with few components per row. If that is too wide even when shrunk, it can be scrolled. */
-function downwards(names, pairs, width, lane, tall, gap) {
-  const widest = Math.max(2, Math.floor(width / 170));
-  const most = Math.min(NODE.width, (width - 30) / widest - 10);
-  const layOutAt = (node) => ({ ...layOut(names, pairs, { size: node, gap: 10, widest, lane, room: width }), node });
-  const found = [most, NODE.narrow].map(layOutAt).find(({ breadth }) => breadth <= width) ?? layOutAt(NODE.narrow);
-  const step = tall + gap;
-  const zoom = Math.max(SMALLEST, Math.min(1, width / found.breadth));
-  return { ...found, down: true, step, zoom, lane, width: found.breadth, height: found.layers * step - gap };
+  const longest = Math.max(0, ...labels.map((label) => label.length));
+  return {
+    name: longest >= NAME.letters ? NAME.line : 0,
+    overviewName: longest >= OVERVIEW_NAME.letters ? OVERVIEW_NAME.line : 0,
+    along: Math.max(0, ...streams.flat().map((name) => Math.min(STREAMS.letters, name.length) * LABEL.letter + 2 * ARROW)),
+    down: 2 * LABEL.line * Math.max(0, ...streams.map((names) => Math.min(STREAMS.lines, names.length))),
+  };
 }
 
 /** The middle of a place, as [x, y]. */
@@ -233,25 +205,27 @@ function node(now, name, tasks, shape, chosen, href, errs) {
   const loops = now.edges.filter((edge) => edge.source === name && edge.target === name).map((edge) => edge.stream).join(", ");
   const marks = [blamed && "blamed", verdict, chosen && "chosen", spout && "spout"].filter(Boolean).join(" ");
   const style = { left: `${round(x - shape.node / 2)}px`, top: `${round(y - shape.tall / 2)}px`, width: `${round(shape.node)}px`, height: `${shape.tall}px` };
-  return h("a", { key: name, class: `node ${marks}`, href, style, "aria-label": label, "aria-current": chosen, title: label },
-    h("strong", null, named(labelOf(now.labels, name), shape.node - NAME.padding)),
+  const details = !shape.isOverview && [
     h("div", { class: "vitals" }, !isStill && ring(busy, one.blocked),
       h("span", null, flow, h("small", null, !isStill && waiting),
         loops ? h("small", { class: "loop", title: `Subscribes to its own stream: ${loops}` }, `↻ ${loops}`) : h("small", { class: "lag" }, lag))),
     h("small", { class: "totals" }, soFar),
-    tasks.length > 1 && !spout && !one.what && strip(tasks),
+    tasks.length > 1 && !spout && !one.what && strip(tasks)];
+  return h("a", { key: name, class: `node ${marks}`, href, style, "aria-current": chosen, title: label },
+    h("strong", null, named(labelOf(now.labels, name), shape)), details || h("small", null, flow),
     one.errors > 0 && h("b", { class: errs ? "alarm" : "alarm old", title: "Errors so far" }, count(one.errors, "error")));
 }
 
 const ruler = document.createElement("canvas").getContext("2d");
 
 /** A long name can wrap, at a separator if possible. One that is too long for two lines keeps its end, where names often differ. */
-function named(name, room) {
-  if (name.length < NAME.letters) return name;
-  ruler.font = `620 13px ${getComputedStyle(document.body).fontFamily}`;
-  const fits = (text) => ruler.measureText(text).width <= room;
+function named(name, { node: width, isOverview }) {
+  const { letters, padding, size } = isOverview ? OVERVIEW_NAME : NAME;
+  if (name.length < letters) return name;
+  ruler.font = `620 ${size}px ${getComputedStyle(document.body).fontFamily}`;
+  const fits = (text) => ruler.measureText(text).width <= width - padding;
   const breaks = [...name.matchAll(/[-_. ]|[a-z](?=[A-Z])/g)].map(({ index }) => index + 1);
-  const at = breaks.findLast((index) => fits(name.slice(0, index)) && fits(name.slice(index))) ?? Math.max(name.length - NAME.letters, Math.ceil(name.length / 2));
+  const at = breaks.findLast((index) => fits(name.slice(0, index)) && fits(name.slice(index))) ?? Math.max(name.length - letters, Math.ceil(name.length / 2));
   return [h("span", null, name.slice(0, at)), h("span", null, name.slice(at))];
 }
 

@@ -1,5 +1,6 @@
 // The data of the page, requested from the server or pushed by it. Views only read it.
 
+import { parse } from "./json.js";
 import { tabsAsked, token } from "./token.js";
 
 const KEPT = 1200; // points of history: ten minutes at two a second
@@ -8,7 +9,8 @@ const SILENT = "Is `rainband ui` running?";
 
 /** The JSON answer. Throws an Error with the server's `message` and `fix`, and `status`, which is 0 without an answer. */
 export async function ask(path, options) {
-  return (await request(path, options)).json();
+  const answer = await request(path, options);
+  return parse(await answer.text());
 }
 
 /** An answer that the user requests with a button. `busy` until it is here, at the time `at`, or has `failed`. */
@@ -58,7 +60,7 @@ export async function follow(path, body, signal, heard, opened) {
     const messages = (rest + part).split("\n\n");
     rest = messages.pop();
     for (const message of messages) {
-      const told = JSON.parse(message.slice(message.indexOf("data: ") + 6));
+      const told = parse(message.slice(message.indexOf("data: ") + 6));
       if (message.startsWith("event: problem")) throw told;
       heard(told);
     }
@@ -117,7 +119,7 @@ export class Stream {
     if (this.source) return;
     this.heard = performance.now();
     this.source = new EventSource(`${this.path}/live`);
-    this.source.onmessage = (event) => this.take(JSON.parse(event.data));
+    this.source.onmessage = (event) => this.take(parse(event.data));
     this.source.addEventListener("problem", (event) => this.fail(JSON.parse(event.data)));
     this.source.onerror = () => { if (this.source?.readyState === EventSource.CLOSED) this.again(); };
   }
@@ -183,8 +185,8 @@ function pointOf(now, at) {
     const { p50_s, p99_s } = one.latency;
     components[name] = { emitted: one.emitted_per_s, executed: one.executed_per_s, busy: one.busy, blocked: one.blocked, p50_s, p99_s };
   }
-  const { emitted_per_s, acked_per_s, pending, lag, latency, latency_buckets } = now;
-  return { at, seconds: 0.5, components, emitted_per_s, acked_per_s, pending, queued: queuedIn(now), lag, p50_s: latency.p50_s, p99_s: latency.p99_s, buckets: latency_buckets, workers: loadOf(now) };
+  const { acked_per_s, pending, lag, latency, latency_buckets } = now;
+  return { at, seconds: 0.5, components, emitted_per_s: now.emitted_per_s + now.untracked_per_s, acked_per_s, pending, queued: queuedIn(now), lag, p50_s: latency.p50_s, p99_s: latency.p99_s, buckets: latency_buckets, workers: loadOf(now) };
 }
 
 /** The memory and CPU of the workers that are alive, as in a point of the history. */
@@ -204,6 +206,6 @@ function pointOfPast(past) {
     components[name] = { emitted: one.emitted / seconds, executed: one.executed / seconds, busy, blocked, p50_s, p99_s };
   }
   const { at, workers, pending, lag, latency, latency_buckets } = past;
-  return { at, workers, seconds, components, emitted_per_s: past.emitted / seconds, acked_per_s: past.acked / seconds, pending, queued: queuedIn(past), lag,
+  return { at, workers, seconds, components, emitted_per_s: (past.emitted + past.untracked) / seconds, acked_per_s: past.acked / seconds, pending, queued: queuedIn(past), lag,
     p50_s: latency.p50_s, p99_s: latency.p99_s, buckets: latency_buckets };
 }

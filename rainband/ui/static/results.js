@@ -3,6 +3,7 @@
 import { evenTicks } from "./charts.js";
 import { h } from "./dom.js";
 import { byName, clock, count, number, rounded } from "./format.js";
+import { LargeInteger } from "./json.js";
 import { measuresAmong } from "./measures.js";
 import { table } from "./words.js";
 
@@ -17,9 +18,10 @@ const [SUM, AVERAGE, LATEST] = ["sum", "average", "latest"];
 const TIME = /^\d{4}-\d\d-\d\d([T ]\d\d:\d\d[\d:.]*(Z|[+-]\d\d:\d\d)?)?$/;
 
 const text = (value) => (typeof value === "string" ? value : value === null ? "NULL" : JSON.stringify(value) ?? "");
-const numberOf = (value) => (typeof value === "number" || (typeof value === "string" && value.trim()) ? Number(value) : NaN); // decimals come as text
+const numberOf = (value) => (typeof value === "number" || value instanceof LargeInteger || (typeof value === "string" && value.trim()) ? Number(value) : NaN); // decimals come as text
 const timeOf = (value) => (TIME.test(value) ? Date.parse(value.replace(" ", "T") + (/:[\d.]+$/.test(value) && !/[+-]\d\d:\d\d$/.test(value) ? "Z" : "")) / 1000 : NaN);
 const amount = (value) => (value < 0 ? `−${amount(-value)}` : Number.isInteger(value) || value >= 1000 ? number(value) : String(Number(value.toPrecision(4))));
+const tooltip = (value) => (Math.abs(value) > Number.MAX_SAFE_INTEGER ? value.toPrecision(15) : value); // further digits would be wrong
 const short = (value) => (TIME.test(value) ? text(value).replace(/\.0+$/, "") : rounded(text(value)));
 
 /** The switch between rounded and exact numbers, for the `view` that has `isExact`. */
@@ -108,7 +110,7 @@ export class Results {
     const isRounded = shown.some(({ values }) => numbers.some((field) => rounded(text(values[field])) !== text(values[field])));
     const cells = ({ values }) => fields.map((field) => (values[field] === null ? h("small", null, "NULL") :
       h(this.isPlain ? "span" : "code", { title: short(values[field]) !== text(values[field]) && text(values[field]) }, (this.isExact ? text : short)(values[field]))));
-    const headings = fields.map((field) => (numbers.includes(field) ? `>${field}` : field));
+    const headings = fields.map((field) => ({ name: field, isNumber: numbers.includes(field) }));
     if (!this.isPlain) {
       const origin = ({ at, task, source, stream }) => [clock(at), `task ${task}`, stream === "default" ? source : `${source} (${stream})`];
       return { isRounded, body: table(`Latest ${count(shown.length, "row")}`, ["Time", "Task", "From", ...headings], shown.map((one) => ({ key: one.key, cells: [...origin(one), ...cells(one)] }))) };
@@ -119,9 +121,12 @@ export class Results {
   }
 }
 
+/** Large integers that are the same as numbers are told apart by their digits. */
+const byNumber = (a, b) => numberOf(a) - numberOf(b) || Math.sign(numberOf(a)) * byName(text(a), text(b));
+
 /** The latest `time` first, and then by each field. */
 function sorted(tuples, fields, numbers, time) {
-  const by = (field, a, b) => (numbers.includes(field) ? numberOf(a.values[field]) - numberOf(b.values[field]) : byName(text(a.values[field]), text(b.values[field])));
+  const by = (field, a, b) => (numbers.includes(field) ? byNumber(a.values[field], b.values[field]) : byName(text(a.values[field]), text(b.values[field])));
   return tuples.toSorted((a, b) => fields.reduce((order, field) => order || by(field, a, b) || 0, time ? by(time, b, a) : 0));
 }
 
@@ -145,7 +150,7 @@ function bars(tuples, field, by, show) {
   const most = Math.max(1e-300, ...all.map(([, value]) => Math.abs(value)));
   return { isFolded, body: h("figure", { "aria-label": `${field} by ${by}` },
     h("dl", { class: "bars" }, all.slice(0, BARS).map(([name, value]) => [h("dt", { title: name }, name),
-      h("dd", { title: value }, h("i", { class: value < 0 && "negative", style: { "--part-number": (Math.abs(value) / most).toFixed(3) } }), amount(value))])),
+      h("dd", { title: tooltip(value) }, h("i", { class: value < 0 && "negative", style: { "--part-number": (Math.abs(value) / most).toFixed(3) } }), amount(value))])),
     all.length > BARS && h("p", { class: "none" }, `Top ${BARS} of ${number(all.length)}`)) };
 }
 
@@ -189,7 +194,7 @@ function lines(tuples, field, along, by, show, times, windowS) {
   };
   const paths = series.map(drawn);
   return { isFolded: all.some((one) => one.isFolded), body: h("figure", { "aria-label": `${field} over ${along}` },
-    h("ul", { class: "legend" }, series.map(({ name, points }, index) => h("li", { style: hue(index) }, h("i", { class: "line" }), name, points.length > 0 && h("b", { title: points.at(-1)[1] }, amount(points.at(-1)[1])))),
+    h("ul", { class: "legend" }, series.map(({ name, points }, index) => h("li", { style: hue(index) }, h("i", { class: "line" }), name, points.length > 0 && h("b", { title: tooltip(points.at(-1)[1]) }, amount(points.at(-1)[1])))),
       all.length > SERIES && h("li", null, `Top ${SERIES} of ${number(all.length)}`)),
     h("div", { class: "plot" },
       [least, least ? 0 : most / 2, most].map((tick) => h("div", { class: "tick", style: { bottom: `${up(tick)}%` } }, h("small", null, amount(tick)))),

@@ -20,6 +20,6 @@ export class StacksPage extends Requested {
     return h("article", null, h("header", { class: "title" }, h("h1", { tabindex: -1 }, this.name), tabs(this.name, "stacks")),
       h("p", { class: "facts" }, this.found && `What each thread was doing at ${clock(this.at)}. `, h("button", { type: "button", disabled: this.busy, onclick: () => this.request() }, this.busy ? "Loading …" : "Refresh")),
       this.failed && problem(this.failed),
-      workers.map(([worker, text]) => h("section", { key: worker, class: "stack" }, h("h3", null, worker), h("pre", null, text.trimEnd()))));
+      workers.map(([worker, text]) => h("section", { key: worker, class: "stack" }, h("h2", { class: "minor" }, worker), h("pre", null, text.trimEnd()))));
   }
 }

@@ -46,11 +46,16 @@ export function totalOut(now, name) {
   return Math.min(emitted, Math.max(0, emitted - deadLetters - late, ...received));
 }
 
-/** The statistics with the `grouping` of each edge, which only the plan knows. */
-export function withGroupings(now, plan) {
+const UNREPORTED = { tuples: 0, tuples_per_s: 0, blocked: 0, queued: {} };
+
+/** The statistics with all edges of the plan, and the `grouping` of each. Only running workers report their edges. */
+export function withPlannedEdges(now, plan) {
   const keyOf = (edge) => JSON.stringify([edge.source, edge.stream, edge.target]);
-  const groupings = new Map(plan?.edges.map((edge) => [keyOf(edge), edge.grouping]));
-  return { ...now, edges: now.edges.map((edge) => ({ ...edge, grouping: groupings.get(keyOf(edge)) })) };
+  const edges = new Map(now.edges.map((edge) => [keyOf(edge), edge]));
+  // The plan may still be that of the previous version.
+  const planned = plan?.edges.filter(({ source, target }) => Object.hasOwn(now.components, source) && Object.hasOwn(now.components, target)) ?? [];
+  for (const edge of planned) edges.set(keyOf(edge), { ...UNREPORTED, ...edges.get(keyOf(edge)), ...edge });
+  return { ...now, edges: [...edges.values()] };
 }
 
 function groupingBetween(now, step, reader) {

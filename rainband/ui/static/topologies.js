@@ -35,7 +35,7 @@ function nothing() {
 function row(one) {
   const worst = one.health?.findings[0];
   const terms = ackTerms(one);
-  const facts = [["emitted", number(one.emitted)], [terms.acked, number(one.acked)], [terms.rate, rate(one.acked_per_s)], ["p99", latency(one.latency.p99_s)], [terms.pending, number(one.pending)], ["failed", number(one.failed)], ["errors", number(one.errors)],
+  const facts = [["emitted", number(one.emitted + one.untracked)], [terms.acked, number(one.acked)], [terms.rate, rate(one.acked_per_s + one.untracked_per_s)], ["p99", latency(one.latency.p99_s)], [terms.pending, number(one.pending)], ["failed", number(one.failed)], ["errors", number(one.errors)],
     ["dead letters", number(one.dead_letters)], ["late", number(one.late)], ["workers", `${one.workers_running} of ${one.workers}`], ["uptime", duration(one.uptime_s)]];
   return h("li", { key: one.topology_id },
     h("h2", null, h("a", { href: linkOf(one.name) }, one.name), one.health && verdict(one.health), status(one)),

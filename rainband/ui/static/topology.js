@@ -13,10 +13,11 @@ import { lettersOf, sentences, verdictOf } from "./health.js";
 import { ask, poll, queuedIn, Stream } from "./live.js";
 import { Profile } from "./profile.js";
 import { checkpoints, timeAndState } from "./state.js";
-import { asSteps, SHARED, totalOut, withGroupings, without, withTables } from "./steps.js";
+import { asSteps, SHARED, totalOut, without, withPlannedEdges, withTables } from "./steps.js";
 import { Tap } from "./tap.js";
 import { Trace } from "./trace.js";
 import { ackTerms, bar, delayStart, labelOf, latencyTitle, linkOf, problem, status, table, tabs, verdict } from "./words.js";
+import { Zoom } from "./zoom.js";
 
 const LIVE_S = 600;
 const SPANS = [["5 min", 300], ["1 hour", 3600], ["1 day", 86_400]];
@@ -36,6 +37,7 @@ export class TopologyPage {
       if (width > 0 && width !== this.width) { this.width = width; draw(); }
     });
     this.title = name;
+    this.zoom = new Zoom(draw);
     this.actions = new Actions(name, draw);
     this.tap = new Tap(this.stream.path, draw);
     this.profile = new Profile(this.stream.path, draw);
@@ -78,10 +80,12 @@ export class TopologyPage {
   link = (part) => linkOf(this.name, part);
 
   view() {
-    const { now, problem: failed } = this.stream;
-    if (!now) return failed ? problem(failed) : h("p", { class: "none" }, `Loading ${this.name} …`);
-    this.follow(now);
-    return h("article", { class: failed ? "stale" : "" }, failed && this.gone(failed), this.head(now), sentences(now), this.picture(now), ledger(now),
+    const { now: reported, problem: failed } = this.stream;
+    if (!reported) return failed ? problem(failed) : h("p", { class: "none" }, `Loading ${this.name} …`);
+    this.follow(reported);
+    const now = withPlannedEdges(reported, this.plan);
+    return h("article", { class: failed ? "stale" : "" }, failed && this.gone(failed), this.head(now), sentences(now),
+      errorList(this.errors, this.earlierErrors, now.labels, "h2"), this.picture(now), ledger(now),
       // Below the graph, because opening the details of a component scrolls to them.
       this.width > 0 && (this.part && now.components[this.part] ? component(this, now) : this.whole(now)));
   }
@@ -91,7 +95,7 @@ export class TopologyPage {
     const steps = this.shown === "Steps" && this.plan?.steps.length > 0 && this.plan.steps;
     const helpers = Object.keys(now.components).filter((name) => this.plan?.components[name]?.is_helper);
     const needsAttention = (name) => now.components[name].errors > 0 || verdictOf(now, name) || [this.part, now.diagnosis.component].includes(name);
-    const grouped = without(withGroupings(now, this.plan), this.shown === "Steps" ? helpers.filter((name) => !needsAttention(name)) : []);
+    const grouped = without(now, this.shown === "Steps" ? helpers.filter((name) => !needsAttention(name)) : []);
     const erring = this.errors.filter((error) => isRecent(error)).map((error) => error.component);
     const among = (components) => (steps ? steps.filter((step) => step.components.some((name) => components.includes(name))).map((step) => step.name) : components);
     const partOf = (step) => step.components.find((name) => erring.includes(name) || verdictOf(now, name)) ?? (step.counted_at || step.components[0]);
@@ -100,11 +104,12 @@ export class TopologyPage {
       return this.link(part === this.part ? "" : part);
     };
     const choice = (name) => h("button", { type: "button", "aria-pressed": String(this.shown === name), onclick: () => { this.shown = name; this.draw(); } }, name);
-    return h("section", { class: "picture", "aria-label": "Topology graph" },
+    return h("section", { key: "picture", class: "picture", "aria-label": "Topology graph", ref: (element) => this.room.observe(element) },
       h("header", { key: "head", class: "title" }, this.origin && h("a", { class: "button", href: this.origin.href }, this.origin.text),
-        (this.plan?.steps.length > 0 || helpers.length > 0) && h("div", { key: "shown", class: "spans", role: "group", "aria-label": "Shown as" }, ["Steps", "Components"].map(choice))),
-      h("div", { key: "room", class: "room", ref: (element) => this.room.observe(element) },
-        this.width > 0 && this.isPlanKnown && graph(steps ? asSteps(grouped, steps) : withTables(grouped, this.plan?.steps ?? []), this.width, among([this.part]), link, new Set(among(erring)))),
+        (this.plan?.steps.length > 0 || helpers.length > 0) && h("div", { key: "shown", class: "spans", role: "group", "aria-label": "Shown as" }, ["Steps", "Components"].map(choice)),
+        this.zoom.controls()),
+      this.zoom.frame(
+        this.width > 0 && this.isPlanKnown && graph(steps ? asSteps(grouped, steps) : withTables(grouped, this.plan?.steps ?? []), this.width, among([this.part]), link, new Set(among(erring)), this.zoom)),
       h("ul", { class: "legend" }, LEGEND.filter(([kind]) => !steps || kind.startsWith("arc")).map(([kind, text]) => h("li", null, h("i", { class: kind }), text)),
         steps && steps.some((step) => step.shared_with.length) && h("li", null, SHARED)));
   }
@@ -147,8 +152,8 @@ export class TopologyPage {
 
   whole(now) {
     const period = this.period();
-    return h("div", null, errorList(this.errors, this.earlierErrors, now.labels),
-      h("header", { class: "title" }, h("h3", null, "Over time"), this.spans()),
+    return h("div", null,
+      h("header", { class: "title" }, h("h2", { class: "minor" }, "Over time"), this.spans()),
       h("section", { class: "charts", "aria-label": "Recent history" },
         chart({ title: now.checkpoints ? "Rows read" : "Throughput", ...period, unit: rate, lines: [
           { name: ackTerms(now).acked, kind: "first", of: (point) => point.acked_per_s }, { name: "emitted", kind: "second", of: (point) => point.emitted_per_s }] }),
@@ -199,7 +204,7 @@ const busiest = (now, name) => now.tasks.reduce((most, task) => (task.component 
  * state, a row is acked once a checkpoint has it, although its tuples may still wait for a bolt.
  */
 function ledger(now) {
-  const entry = (value, name, kind) => h("div", { class: kind }, h("dd", null, value.toLocaleString("en-US")), h("dt", null, name));
+  const entry = (value, name, kind) => h("div", { class: kind }, h("dt", null, name), h("dd", null, value.toLocaleString("en-US")));
   const link = (name, late) => h("a", { href: lettersOf(now.name, late) }, name);
   const kept = (value, name, late) => (value ? entry(value, link(name, late), "bad") : entry(value, name));
   // Workers of an earlier release do not report what they store, which gives NaN.
@@ -207,11 +212,11 @@ function ledger(now) {
   const deadLetters = stored < now.dead_letters
     ? [entry(now.dead_letters, link("dead letters", false)), kept(stored, "still stored", false)]
     : kept(now.dead_letters, "dead letters", false);
-  const sign = (text) => h("div", { class: "sign", "aria-hidden": "true" }, text);
-  return h("dl", { class: "ledger" }, entry(now.emitted, "emitted"), sign("="), entry(now.acked, ackTerms(now).acked), sign("+"),
-    entry(now.pending, ackTerms(now).pending), sign("+"), entry(now.failed, "failed"), sign("+"), entry(now.lost, "lost", now.lost ? "bad" : ""),
-    h("div", { class: "apart" }), entry(queuedIn(now), "queued at bolts"), entry(now.replayed, "replayed"), deadLetters, kept(now.late, "late", true),
-    now.evicted > 0 && entry(now.evicted, "evicted", "bad"));
+  return h("div", { class: "ledger" },
+    h("dl", { class: "sum" }, entry(now.emitted + now.untracked, "emitted"), entry(now.acked, ackTerms(now).acked), entry(now.pending, ackTerms(now).pending),
+      entry(now.failed, "failed"), entry(now.lost, "lost", now.lost ? "bad" : ""), now.untracked > 0 && entry(now.untracked, "untracked")),
+    h("dl", null, entry(queuedIn(now), "queued at bolts"), entry(now.replayed, "replayed"), deadLetters, kept(now.late, "late", true),
+      now.evicted > 0 && entry(now.evicted, "evicted", "bad")));
 }
 
 function probe({ paths }, labels) {

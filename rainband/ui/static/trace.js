@@ -12,7 +12,7 @@ export class Trace extends Requested {
 
   view(now, link) {
     const rows = this.found?.rows ?? [];
-    return h("section", { class: "trace" }, h("header", { class: "title" }, h("h3", null, "Slowest rows"),
+    return h("section", { class: "trace" }, h("header", { class: "title" }, h("h2", { class: "minor" }, "Slowest rows"),
       h("button", { type: "button", disabled: this.busy, onclick: () => this.request() }, this.busy ? "Tracing …" : this.found ? "Trace again" : "Trace")),
       this.failed && problem(this.failed), this.found && !rows.length && h("p", { class: "none" }, "No rows have been in flight for long."),
       this.found?.silent.map((worker) => h("p", { key: worker, class: "none" }, `${worker} is not responding, probably because of a long-running call. See the Stacks tab.`)),

@@ -70,19 +70,23 @@ export function problem(error, more) {
   return h("p", { key: "problem", class: "problem", role: "alert" }, h("strong", null, words(sentence(error.message))), " ", words(error.fix), more && ` ${more}`);
 }
 
-/** A table. Columns whose heading starts with ">" are aligned to the right. On a phone, each cell shows its `data-name`. */
+/**
+ * A table. Columns whose heading starts with ">" are aligned to the right. A heading that a user has chosen may start
+ * with anything, so it is given as {name, isNumber}. On a phone, each cell shows its `data-name`.
+ */
 export function table(caption, headings, rows, empty) {
   if (!rows.length) return empty ? h("p", { class: "none" }, empty) : null;
+  const columns = headings.map((heading) => (typeof heading === "string" ? { name: heading.replace(/^>/, ""), isNumber: heading.startsWith(">") } : heading));
   return h("div", { class: "scroll" }, h("table", null,
     h("caption", null, caption),
-    h("thead", null, h("tr", null, headings.map((heading) => h("th", { scope: "col", class: heading.startsWith(">") && "number" }, heading.replace(">", ""))))),
+    h("thead", null, h("tr", null, columns.map(({ name, isNumber }) => h("th", { scope: "col", class: isNumber && "number" }, name)))),
     h("tbody", null, rows.map((row) => h("tr", { key: row.key, class: row.kind },
-      row.cells.map((cell, index) => h(index ? "td" : "th", { scope: index ? undefined : "row", class: kindOf(headings[index], cell), "data-name": headings[index].replace(">", "") }, cell)))))));
+      row.cells.map((cell, index) => h(index ? "td" : "th", { scope: index ? undefined : "row", class: kindOf(columns[index], cell), "data-name": columns[index].name }, cell)))))));
 }
 
 /** Zeros are shown in a lighter colour, so that other values stand out. */
-function kindOf(heading, cell) {
-  return [heading.startsWith(">") && "number", /^(0|0\/s|–)$/.test(cell) && "nothing"].filter(Boolean).join(" ") || undefined;
+function kindOf({ isNumber }, cell) {
+  return [isNumber && "number", /^(0|0\/s|–)$/.test(cell) && "nothing"].filter(Boolean).join(" ") || undefined;
 }
 
 /** A share, as a bar and a number. */
