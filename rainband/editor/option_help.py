@@ -57,6 +57,7 @@ HELP = {
         "in_flight": LEASES["in_flight"],
         "max_bytes": "The topic's own size limit, if it has one. Larger rows are dead-lettered.",
         "ordered": "Processes the messages with the same key in order.",
+        "prefetch": "How many more messages each task buffers. Lower it for large messages. Use 2 for chunked ones.",
         "start": "Where a new subscription begins.",
         "subscription_type": "With `exclusive`, each partition has one task, which keeps each key in order.",
     },

@@ -165,6 +165,23 @@ def test_metadata_tombstones_and_chunks_over_tls(service, local):
     assert kept(running) == [(b"", "é ☕", {"shop": "tea"}, 1.5, topic), (large, None, {}, None, topic)]
 
 
+def test_a_chunked_message_gets_a_notice_unless_the_prefetch_is_safe(service, local):
+    name = service.create()
+
+    def start(subscription, **options):
+        spout = service.spout(name, subscription=subscription, outputs=["value"], format=Raw(), **options)
+        return local.submit(piped(subscription, spout, service.sink(service.create(), format=Raw())))
+
+    with service.producing(name, batching_enabled=False, chunking_enabled=True) as send:
+        send(bytes(10_000))
+        send(bytes(2 * service.too_large))
+    safe = start("safe", prefetch=2)
+    until(lambda: safe.statistics().emitted >= 2, safe.errors)
+    usual = start("usual")
+    until(lambda: "Set prefetch=2" in str(usual.errors()), usual.errors)
+    assert "prefetch" not in str(safe.errors())
+
+
 def test_each_version_of_an_avro_schema_is_read_with_its_own(service, local):
     name, time = service.create(), datetime(2026, 3, 1, tzinfo=UTC)
     old = record_schema(id="long", cents="long", at={"type": "long", "logicalType": "timestamp-millis"})

@@ -1,14 +1,19 @@
 """The Pulsar connectors with a stand-in for the client, for what a real broker does not do on demand."""
 
+from itertools import chain, repeat
 from unittest.mock import Mock
 
 import pytest
 
+from kit.connectors import until
 from kit.pulsar import pulsar
+from kit.reading import keeping, kept
+from rainband import LocalCluster, UsageError
 from rainband.connections.addresses import Address, Server
 from rainband.connections.pulsar import PULSAR
 from rainband.formats import Lines
 from rainband.sinks import PulsarSink
+from rainband.sources import PulsarSpout
 from rainband.sources.pulsar.session import Session, Subscription
 from rainband.streams import StreamBuilder
 from rainband.testing import complete_topology
@@ -34,6 +39,37 @@ def test_a_received_message_stays_if_gathering_more_fails(client):
     with pytest.raises(ConnectionError):
         session.receive(wait_s=1)
     assert list(session.arrived) == [consumer.receive.return_value._message]
+
+
+@pytest.mark.parametrize(
+    ("prefetch", "partitions", "queue_size"), [(None, 4, 1000), (50, 4, 12), (2, 1, 2), (2, 4, 1), (5000, 1, 5000)]
+)
+def test_the_prefetch_is_divided_among_the_partitions(client, prefetch, partitions, queue_size):
+    client.get_topic_partitions.return_value = [f"orders-partition-{number}" for number in range(partitions)]
+    server = Server(Address("PulsarSpout", PULSAR, URL, ""), URL)
+    Session(server, Subscription(["orders"], "billing", "exclusive", "earliest", prefetch), 0, 1, batch_max=1000)
+    assert client.subscribe.call_args.kwargs["receiver_queue_size"] == queue_size
+
+
+@pytest.mark.parametrize("prefetch", [0, "2", True])
+def test_a_bad_prefetch_is_refused(prefetch):
+    with pytest.raises(UsageError, match="prefetch is"):
+        PulsarSpout("orders", subscription="billing", url=URL, outputs=["id"], prefetch=prefetch)
+
+
+def test_an_empty_schema_version_means_none(client):
+    """That is what Java clients up to 2.10 send."""
+    handle = Mock(ledger_id=lambda: 1, entry_id=lambda: 0, batch_index=lambda: -1)
+    message = Mock(data=lambda: b'{"id": 7}', int_schema_version=lambda: 0, schema_version=str, ordering_key=str)
+    message.configure_mock(encryption_context=lambda: None, message_id=lambda: handle, publish_timestamp=int)
+    consumer = client.subscribe.return_value
+    consumer.get_last_message_id.return_value = handle
+    consumer.receive.side_effect = chain([Mock(_message=message)], repeat(pulsar.Timeout))
+    consumer.batch_receive.return_value = []
+    spout = PulsarSpout("orders", subscription="billing", url=URL, outputs=["id"], ordered=False)
+    with LocalCluster() as cluster:
+        running = cluster.submit(keeping(spout))
+        until(lambda: kept(running) == [(7,)], running.errors)
 
 
 def test_a_null_value_is_sent_also_with_a_size_limit(client):

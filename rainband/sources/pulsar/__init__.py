@@ -32,6 +32,9 @@ class PulsarSpout(LeasedSpout[Model]):
     read by one task. Messages with the same key are processed in order, unless `ordered` is False. `metadata` can add
     the fields "message_id", "key", "properties", "topic", "timestamp" or "event_timestamp". `outputs`, `of`, `format`,
     `event_time` and `in_flight` work as in `LeasedSpout`.
+
+    `prefetch` limits how many more messages each task's client buffers, over all its partitions. By default, it buffers
+    up to 1,000 per partition. Use `prefetch=2` if producers send messages in chunks.
     """
 
     def __init__(
@@ -50,6 +53,7 @@ class PulsarSpout(LeasedSpout[Model]):
         metadata: Sequence[str] = (),
         event_time: str | EventTime | Callable[..., object] | None = None,
         in_flight: int = 10_000,
+        prefetch: int | None = None,
         tls: Mapping[str, str] | None = None,
     ) -> None:
         who = "PulsarSpout"
@@ -61,9 +65,11 @@ class PulsarSpout(LeasedSpout[Model]):
             raise UsageError(f"{who}: subscription_type is {subscription_type!r:.80}", fix)
         if start not in ("earliest", "latest"):
             raise UsageError(f"{who}: start is {start!r:.80}", 'Write "earliest" or "latest"')
+        if prefetch is not None:
+            checked_count(who, "prefetch", prefetch)
         queue = PulsarQueue(
             Address(who, PULSAR, url, secret, tls),
-            Subscription(topics=topics, name=subscription, kind=subscription_type, start=start),
+            Subscription(topics=topics, name=subscription, kind=subscription_type, start=start, prefetch=prefetch),
             in_flight=checked_count(who, "in_flight", in_flight),
             keeps_order=ordered,
         )

@@ -19,9 +19,14 @@ from rainband.sources.pulsar.session import Session, Subscription
 BATCH_MAX = 1000
 WAITING_ACKS_MAX = 100_000
 WAIT_MAX_S = 1
+CHUNKED_BYTES_MIN = 1024  # no producer splits a smaller message, and checking each one would slow small messages down
 CORRUPT = b"\0corrupt Pulsar message\0"  # then the reason, a line break and the body, so that no replay misreads it
 EMPTY = "the topic {} has no messages yet. If it should, check its name, because Pulsar may create a missing topic"
 IDLE = "it has more tasks than partitions, so some are idle. To share a partition, set subscription_type"
+CHUNKED = (
+    "{} has chunked messages, which Pulsar's client can lose if the topology is paused or held up for a minute. "
+    "Set prefetch=2, and send chunked messages to each partition from one producer at a time"
+)
 SKIPPED = (
     "Pulsar has sent messages again that were already processed, as it does after a restart. They were skipped. "
     "To replay messages on purpose, stop the topology before you reset its cursor"
@@ -50,6 +55,7 @@ class PulsarQueue(LeasedQueue):
         self.connecting = threading.Lock()
         self.session: Session | None = None
         self.has_connected = False
+        self.has_reported_chunks = False
         self.converters: dict[tuple[str, int], Callable[[bytes], bytes]] = {}  # by partition and schema version
         self.notices: deque[str] = deque(maxlen=10)
 
@@ -150,9 +156,17 @@ class PulsarQueue(LeasedQueue):
             if body is None:
                 self.deliveries.finish([receipt])
                 return None
+        if len(body) >= CHUNKED_BYTES_MIN and handle.batch_index() < 0:
+            self._report_chunks(session, partition, handle)
         metadata = _read_metadata(received) if self.needs_metadata else NO_METADATA
         group = _read_group(received) if self.keeps_order else ""
         return Message("{}:{}:{}".format(*position), body, receipt, metadata, group)
+
+    def _report_chunks(self, session: Session, partition: str, handle: Any) -> None:
+        """The only sign of a chunked message is that its id prints as that of its first chunk and of its last."""
+        if session.may_lose_chunks and not self.has_reported_chunks and ";" in str(handle):
+            self.has_reported_chunks = True
+            self.notices.append(CHUNKED.format(partition))
 
     def _read_body(self, session: Session, partition: str, received: Any) -> bytes | None:
         if received.encryption_context() is not None:
@@ -160,7 +174,8 @@ class PulsarQueue(LeasedQueue):
         body: bytes = received.data()
         if not body and received.has_null_value():
             return None
-        if (version := received.int_schema_version()) < 0:
+        # Java clients up to 2.10 send an empty version instead of none, which this client reads as an arbitrary number.
+        if (version := received.int_schema_version()) < 0 or not _read_text(received.schema_version):
             return body
         if (partition, version) not in self.converters:
             schema = session.pulsar.fetch_schema(partition, version)

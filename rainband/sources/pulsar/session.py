@@ -11,7 +11,8 @@ from rainband.connections.addresses import Server
 from rainband.connections.pulsar import PulsarConnection
 
 CONSUMER_TYPES = {"exclusive": "Exclusive", "failover": "Failover", "key_shared": "KeyShared", "shared": "Shared"}
-PREFETCH_MAX = 1000
+DEFAULT_QUEUE_SIZE = 1000
+SAFE_QUEUE_SIZE_MAX = 3  # the client asks for more after half a queue, so up to this size it asks after each chunk
 GATHER_MS = 2
 GATHER_BYTES = 4 << 20
 
@@ -23,19 +24,21 @@ class Subscription(NamedTuple):
     name: str
     kind: str
     start: str
+    prefetch: int | None = None
 
 
 class Session:
     """Subscribes to the partitions of one task. Everything raises ConnectionError.
 
-    `arrived` has the client's messages that were received, but not yet handed on.
+    `arrived` has the client's messages that were received, but not yet handed on. `queue_size` is how many the client
+    buffers for each partition.
     """
 
     def __init__(self, server: Server, subscription: Subscription, task: int, tasks: int, batch_max: int) -> None:
         self.subscription = subscription
         self.task = task
         self.tasks = tasks
-        self.batch_max = batch_max
+        self.batch_max = min(batch_max, subscription.prefetch or batch_max)  # or each batch would wait for more
         self.topic_names = " or ".join(subscription.topics)
         self.arrived: deque[Any] = deque()
         self.closed = threading.Event()
@@ -43,10 +46,16 @@ class Session:
         self.pulsar = PulsarConnection(server)
         try:
             self.partitions = self._list_own_partitions()
+            self.queue_size = self._choose_queue_size()
             self.consumer = self._subscribe() if self.partitions else None
         except BaseException:
             self.pulsar.abandon()
             raise
+
+    @property
+    def may_lose_chunks(self) -> bool:
+        """Whether a full queue can end inside a chunked message. The client acks such chunks after a minute or two."""
+        return self.queue_size > SAFE_QUEUE_SIZE_MAX
 
     def receive(self, wait_s: float) -> None:
         """Add up to `batch_max` messages to `arrived`."""
@@ -109,6 +118,12 @@ class Session:
             if self.subscription.kind != "exclusive" or number % self.tasks == self.task
         ]
 
+    def _choose_queue_size(self) -> int:
+        """The client's own limit across partitions does not apply to a list of them, and a size of 0 is unsupported."""
+        if self.subscription.prefetch is None:
+            return min(DEFAULT_QUEUE_SIZE, 2 * self.batch_max)
+        return max(1, self.subscription.prefetch // max(1, len(self.partitions)))
+
     def _subscribe(self) -> Any:
         import pulsar
 
@@ -119,7 +134,7 @@ class Session:
                 subscription.name,
                 consumer_type=getattr(pulsar.ConsumerType, CONSUMER_TYPES[subscription.kind]),
                 initial_position=getattr(pulsar.InitialPosition, subscription.start.title()),
-                receiver_queue_size=min(PREFETCH_MAX, 2 * self.batch_max),
+                receiver_queue_size=self.queue_size,
                 batch_receive_policy=pulsar.ConsumerBatchReceivePolicy(self.batch_max - 1, GATHER_BYTES, GATHER_MS),
                 max_pending_chunked_message=0,  # no limit, beyond which it would skip messages
                 crypto_failure_action=pulsar.ConsumerCryptoFailureAction.CONSUME,  # or it would skip them in silence
