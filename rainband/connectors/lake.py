@@ -7,7 +7,11 @@ from rainband.connectors.value_forms import EXACT
 SECRET = Option("Secret", "The name of a secret with further settings, one name=value on each line.")
 CATALOG = Option("Catalog", "Such as https://catalog.example.com or sqlite:////data/catalog.db.")
 PATH = Option("Table", "A folder, or a URL such as s3://lake/orders.")
-FOR_READING = {"secret": SECRET, "follow": Option("Follow commits", "After the current rows, read each later commit.")}
+FOR_READING = {
+    "secret": SECRET,
+    "follow": Option("Follow commits", "After the current rows, read each later commit."),
+    "catch_up": Option("Catch up and end", "Read the commits since the last run, and then end. For scheduled runs."),
+}
 FOR_WRITING = {
     "secret": SECRET,
     "commit_s": Option("Commit after", "Seconds between commits. Each commit creates files."),

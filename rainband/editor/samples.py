@@ -17,7 +17,7 @@ from rainband.connectors.registry import connector_named
 from rainband.editor.records import SAMPLE_ROWS, RowSetAside
 from rainband.errors import RainbandError, UsageError, describe_error
 from rainband.sources import Block, IterableSpout
-from rainband.sql.connectors import gives_changes, is_debezium, read_schema, reads_log, spout_of
+from rainband.sql.connectors import gives_changes, is_debezium, read_empty_table, reads_log, spout_of
 from rainband.sql.database import Function, connect
 from rainband.sql.plan import END, SECOND, Table
 from rainband.sql.planning.guessing import Guesser, columns_of_arrow
@@ -192,11 +192,11 @@ def columns_of_source(table: Table, secrets: Secrets) -> tuple[dict[str, str], l
 
 def _columns_of_schema(table: Table, secrets: Secrets) -> dict[str, str]:
     try:
-        schema = read_schema(table, task_context(secrets))
+        no_rows = read_empty_table(table, task_context(secrets))
     except UsageError as error:
         raise NeedsRows(error.message, "Check its options, or list its columns") from error
     with closing(connect(())) as connection:
-        return columns_of_arrow(schema.empty_table(), connection)
+        return columns_of_arrow(no_rows, connection)
 
 
 def _columns_of_records(table: Table, secrets: Secrets) -> dict[str, str]:

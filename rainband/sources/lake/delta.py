@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from copy import copy
 from datetime import datetime
 from functools import cache, partial
 from typing import Any
@@ -20,7 +21,7 @@ from deltalake.exceptions import DeltaError, TableNotFoundError
 from deltalake.fs import DeltaStorageHandler
 
 from rainband.sources.contract import Impasse
-from rainband.sources.lake.delta_files import NEW_ROWS, OLD_ROWS, DataFile, make_plain_type, read_rows
+from rainband.sources.lake.delta_files import NEW_ROWS, OLD_ROWS, DataFile, make_plain_type, physical_name, read_rows
 from rainband.sources.lake.history import Commit, Lost, Piece, Version
 
 READER_FEATURES = {
@@ -56,17 +57,30 @@ class DeltaLake:
 class DeltaHistory:
     """See History. The id of a version is its number. Raises TableNotFoundError, Impasse."""
 
+    origin = Version(-1, -1)
+
     def __init__(self, path: str, settings: dict[str, str]) -> None:
         self.path = path
         self.settings = settings
         self.table = table = self._load_supported()
         self.identity = str(table.metadata().id)
         self.newest = _version_of(table.version())
-        self.fields = {field.name: field for field in arrow.schema(table.schema().to_arrow())}
-        self.schema = arrow.schema({name: make_plain_type(field.type) for name, field in self.fields.items()})
-        self.is_partitioned = bool(table.metadata().partition_columns)
+        self._take_columns(table)
         self.store = DeltaStorageHandler.from_table(table._table, settings)
         self.stamp = self._stat_commit(self.newest.number)
+
+    def _take_columns(self, table: Any) -> None:
+        self.fields = {field.name: field for field in arrow.schema(table.schema().to_arrow())}
+        self.schema = arrow.schema({name: make_plain_type(field.type) for name, field in self.fields.items()})
+        self.column_ids: Mapping[str, object] = {
+            name: physical_name(field).lower() for name, field in self.fields.items()
+        }
+        self.is_partitioned = bool(table.metadata().partition_columns)
+
+    def with_columns_of(self, version: Version) -> DeltaHistory:
+        history = copy(self)
+        history._take_columns(self._load_version(version.number))
+        return history
 
     def _load_supported(self) -> Any:
         try:
@@ -111,7 +125,7 @@ class DeltaHistory:
                 raise
             raise Lost(EXPIRED) from None
 
-    def find(self, as_of: int | datetime) -> Version | None:
+    def find(self, as_of: int | datetime, *, to_follow: bool) -> Version | None:
         if isinstance(as_of, datetime):  # the library's own search takes the first version for any earlier time
             until_ms = as_of.timestamp() * 1000
             commits = self.table.history()

@@ -35,7 +35,7 @@ class DataFile(NamedTuple):
 def read_rows(file: DataFile, fields: Sequence[Any]) -> Iterator[Any]:
     """Yield record batches with these Arrow fields of the table. Raises Lost."""
     mask = file.mask
-    wanted = Fields([*map(_physical_name, fields), CHANGE_TYPE], optional=True)
+    wanted = Fields([*map(physical_name, fields), CHANGE_TYPE], optional=True)
     for stored in ParquetRows(file.stream, "", wanted).batches(0):
         batch = arrow.record_batch({field.name: _find_column(stored, field, file.partition) for field in fields})
         if mask is not None:
@@ -53,12 +53,12 @@ def make_plain_type(kind: Any) -> Any:
 
 def _find_column(stored: Any, field: Any, partition: Mapping[str, Any]) -> Any:
     """A file lacks its partition columns, and those that were added later. Delta Lake ignores the case of names."""
-    name = _physical_name(field)
+    name = physical_name(field)
     kind = make_plain_type(field.type)
     spellings = [spelling for spelling in stored.schema.names if spelling.lower() == name.lower()]
     try:
         if spellings and name not in partition:
-            return stored[spellings[0]].cast(_rename_parts(field.type, _physical_name)).view(kind)
+            return stored[spellings[0]].cast(_rename_parts(field.type, physical_name)).view(kind)
         return arrow.repeat(_parse_partition(partition.get(name, partition.get(field.name)), kind), len(stored))
     except (arrow.ArrowInvalid, arrow.ArrowNotImplementedError, arrow.ArrowTypeError) as error:
         raise Lost(f"the column '{field.name}' had another type then ({error})") from None
@@ -73,7 +73,7 @@ def _parse_partition(value: Any, kind: Any) -> Any:
     return arrow.scalar(value).cast(kind)
 
 
-def _physical_name(field: Any) -> str:
+def physical_name(field: Any) -> str:
     return str((field.metadata or {}).get(PHYSICAL_NAME, b"").decode() or field.name)
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import datetime
 from typing import Any, NamedTuple, Protocol
 
@@ -42,14 +42,25 @@ class Lost(Exception):
 
 
 class History(Protocol):
-    """The versions of a table up to `newest`. Its pieces have the columns and types of that version's `schema`."""
+    """The versions of a table up to `newest`. Its pieces have the columns and types of `schema`.
+
+    `origin` is the version before the first commit. `column_ids` has, by name, what identifies a column in data files.
+    """
 
     identity: str
+    origin: Version
     newest: Version
     schema: Any
+    column_ids: Mapping[str, object]
 
-    def find(self, as_of: int | datetime) -> Version | None:
-        """Return the version with this id, or the last one up to this time, if the table still has it."""
+    def find(self, as_of: int | datetime, *, to_follow: bool) -> Version | None:
+        """Return the version with this id, or the one that was current at this time, if the table still has it.
+
+        A version that was rolled back has no successor, so `to_follow` chooses the last one that was not.
+        """
+
+    def with_columns_of(self, version: Version) -> History:
+        """Return a copy whose `schema` is that of this version, instead of the newest. Raises Lost."""
 
     def list_pieces(self, version: Version) -> Sequence[Piece]:
         """Return all rows of a version. Raises Lost."""

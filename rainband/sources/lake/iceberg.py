@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from copy import copy
 from datetime import datetime
 from functools import partial
 from operator import attrgetter
@@ -67,12 +68,14 @@ class IcebergHistory:
     `line` has the snapshots that lead to the current one, oldest first, as far back as they are linked.
     """
 
+    origin = EMPTY
+
     def __init__(self, name: str, table: Any) -> None:
         self.name = name
         self.table = table
         self.identity = str(table.metadata.table_uuid)
         self.newest = _version_of(table.current_snapshot())
-        self.schema = schema_to_pyarrow(table.schema(), include_field_ids=False)
+        self._take_columns(table.schema())
         self.snapshots = {snapshot.snapshot_id: snapshot for snapshot in table.snapshots()}
         self.line: list[Any] = []
         snapshot = table.current_snapshot()
@@ -82,11 +85,42 @@ class IcebergHistory:
         self.line.reverse()
         self.children = {snapshot.parent_snapshot_id: snapshot for snapshot in self.line}
 
-    def find(self, as_of: int | datetime) -> Version | None:
-        if isinstance(as_of, datetime):
-            earlier = [snapshot for snapshot in self.line if snapshot.timestamp_ms <= as_of.timestamp() * 1000]
-            return _version_of(earlier[-1]) if earlier else None
-        return _version_of(self.snapshots[as_of]) if as_of in self.snapshots else None
+    def _take_columns(self, schema: Any) -> None:
+        self.iceberg_schema = schema
+        self.schema = schema_to_pyarrow(schema, include_field_ids=False)
+        self.column_ids: Mapping[str, object] = {field.name: field.field_id for field in schema.fields}
+
+    def with_columns_of(self, version: Version) -> IcebergHistory:
+        """A snapshot need not name its schema."""
+        history = copy(self)
+        if snapshot := self.snapshots.get(version.id):
+            history._take_columns(self.table.schemas().get(snapshot.schema_id, self.iceberg_schema))
+        return history
+
+    def find(self, as_of: int | datetime, *, to_follow: bool) -> Version | None:
+        if not isinstance(as_of, datetime):
+            snapshot = self.snapshots.get(as_of)
+        elif to_follow:
+            snapshot = next((each for each in reversed(self.line) if _is_until(each, as_of)), None)
+        else:
+            snapshot = self._find_in_log(as_of)
+        return None if snapshot is None else _version_of(snapshot)
+
+    def _find_in_log(self, moment: datetime) -> Any:
+        """Return the snapshot that was current then, or None.
+
+        PyIceberg's expiry leaves gaps in the log, so the entry before a gap says nothing about the time after it.
+        """
+        successor = None
+        for entry in reversed(self.table.history()):
+            snapshot = self.snapshots.get(entry.snapshot_id)
+            if _is_until(entry, moment):
+                return None if snapshot and successor and self._has_gap(snapshot, successor) else snapshot
+            successor = snapshot
+        return None
+
+    def _has_gap(self, earlier: Any, later: Any) -> bool:
+        return later.parent_snapshot_id not in self.snapshots and later.sequence_number > earlier.sequence_number + 1
 
     def count_commits_after(self, version: Version) -> int:
         return len(self.line) - bisect_right(self.line, version.number, key=attrgetter("sequence_number"))
@@ -154,9 +188,13 @@ class IcebergHistory:
         if task.file.file_format == FileFormat.AVRO:
             raise self._refuse("Avro data files", "Let its writer use Parquet")
         schema = arrow.schema([self.schema.field(name) for name in columns])
-        scan = ArrowScan(self.table.metadata, self.table.io, self.table.schema().select(*columns), AlwaysTrue())
+        scan = ArrowScan(self.table.metadata, self.table.io, self.iceberg_schema.select(*columns), AlwaysTrue())
         for batch in scan.to_record_batches([task]):  # which decodes the whole file first
             yield arrow.record_batch(batch.select(columns).columns, schema=schema)
+
+
+def _is_until(event: Any, moment: datetime) -> bool:
+    return bool(event.timestamp_ms <= moment.timestamp() * 1000)
 
 
 def _path_of(task: Any) -> str:

@@ -11,13 +11,11 @@ import pyarrow as arrow
 from rainband import UsageError, Wakeup
 from rainband.sources.capture.changes import INSERT, SNAPSHOT
 from rainband.sources.contract import Block, Impasse, Reader
-from rainband.sources.lake.changes import read_changes
+from rainband.sources.lake.changes import CHANGES, Comparison
 from rainband.sources.lake.history import Commit, History, Lake, Lost, Piece, Version
 
 if TYPE_CHECKING:
     from rainband.sources.lake.source import LakeSource
-
-CHANGES = "changes to "  # begins the name of the piece that has the changes of a commit
 
 
 class Position(NamedTuple):
@@ -45,6 +43,7 @@ class LakeReader(Reader):
         self.history = self._load()
         self.at = self._find_start() if position is None else Position(*position)
         self._check_identity()
+        self._report_left_out_commits()
         self.position = tuple(self.at)
         self.goal = self.at.version
         self.batch: Any = None
@@ -63,16 +62,31 @@ class LakeReader(Reader):
 
     def _find_start(self) -> Position:
         source = self.source
-        version = self.history.newest if source.as_of is None else self.history.find(source.as_of)
+        history = self.history
+        if source.as_of is not None:
+            version = history.find(source.as_of, to_follow=source.reads_commits)
+        elif source.missed_at is not None and not source.snapshot:
+            # A table that was only unreachable has a version of that time. In a newer one, every commit is unread.
+            version = history.find(source.missed_at, to_follow=True) or history.origin
+        else:
+            version = history.newest
         if version is None:
             problem = f"the table '{source.name}' has no version as of {source.as_of}"
             raise Impasse(problem, "Give as_of a version that the table still has, or leave it out")
-        return Position(self.history.identity, *version, is_snapshot=source.snapshot)
+        return Position(history.identity, *version, is_snapshot=source.snapshot)
 
     def _check_identity(self) -> None:
         if self.at.table != self.history.identity:
             problem = f"the table '{self.source.name}' was dropped and created again, or is not the one that was read"
             raise Impasse(problem, self.source.start_over)
+
+    def _report_left_out_commits(self) -> None:
+        source = self.source
+        if not source.reads_commits and source.as_of is None and self.at.id != self.history.newest.id:
+            source.context.task.report_notice(
+                f"it resumes at version {self.at.id} of '{source.name}', and leaves out the commits since then. "
+                "To read them in each run, set catch_up to true"
+            )
 
     def _poll_if_due(self) -> None:
         if self.source.context.now() >= self.poll_at:
@@ -85,7 +99,7 @@ class LakeReader(Reader):
 
     def _count_unread_commits(self) -> int:
         """A snapshot counts as one."""
-        later = 0 if self.source.ends else self.history.count_commits_after(self.at.version)
+        later = self.history.count_commits_after(self.at.version) if self.source.reads_commits else 0
         return later + int(self.at.is_snapshot)
 
     def lag(self) -> int:
@@ -123,7 +137,7 @@ class LakeReader(Reader):
     def _is_behind(self) -> bool:
         if self.at.is_snapshot or self.at.piece:
             return True
-        return not self.source.ends and self.at.id != self.history.newest.id
+        return self.source.reads_commits and self.at.id != self.history.newest.id
 
     def _take(self, limit: int) -> Block | tuple[()]:
         if self.batch is None and self._is_behind():
@@ -149,7 +163,8 @@ class LakeReader(Reader):
             self.at = self.at._replace(piece=piece, row=row)
 
     def _begin_commit(self) -> None:
-        history = self.history
+        is_as_of = self.at.is_snapshot and self.source.as_of is not None
+        history = self._choose_columns_as_of() if is_as_of else self.history
         columns = self.source.choose_columns(history.schema.names)
         if self.at.is_snapshot:
             commit = Commit(self.at.version, history.list_pieces(self.at.version))
@@ -164,16 +179,27 @@ class LakeReader(Reader):
         self.batches = self._read_from(self.at, pieces, columns)
         self._fetch_batch()
 
+    def _choose_columns_as_of(self) -> History:
+        """Return the history with the columns of the first version, unless the rows need those of the newest."""
+        source = self.source
+        newest = self.history
+        earlier = newest.with_columns_of(self.at.version)
+        if not source.reads_commits and not source.needs_newer_columns(earlier.schema.names, newest.schema.names):
+            return earlier
+        columns = source.choose_columns(newest.schema.names)
+        if lacking := [name for name in columns if newest.column_ids[name] not in earlier.column_ids.values()]:
+            source.context.task.report_notice(
+                f"version {self.at.id} of '{source.name}' has no column {', '.join(map(repr, lacking))}, so its rows "
+                f"have None there. Its columns are {', '.join(earlier.schema.names)}"
+            )
+        return newest
+
     def _replace_by_changes(self, commit: Commit, columns: list[str]) -> Sequence[Piece]:
         """Return what to emit for a commit that has removed files."""
         source = self.source
         if source.key:
             schema = arrow.schema([self.history.schema.field(name) for name in columns])
-            key = source.find_key(columns)
-            changes = read_changes(commit, schema, key, source.op_field)
-            # With other columns there are other changes, so they begin again. Repeating them is harmless with a key.
-            name = f"{CHANGES}{', '.join(columns)} by {', '.join(key)}"
-            return [Piece(name, lambda _: iter(changes.to_batches()), len(changes))]
+            return Comparison(commit, schema, source.find_key(columns), source.op_field).list_pieces()
         if not source.skip_changes:
             problem = f"version {commit.version.id} of the table '{source.name}' deletes or replaces rows"
             fix = "To read such changes, deploy with a key (in SQL, a PRIMARY KEY). To leave them out, set skip_changes"

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
-from datetime import datetime
+from datetime import UTC, datetime
 from typing import Any
 
 from rainband import UsageError
@@ -15,13 +15,18 @@ from rainband.formats.source_options import Needs
 from rainband.sources.capture.source import SnapshotSource
 from rainband.sources.contract import Block, Impasse, Reader
 from rainband.sources.files.tables import make_arrow_block
-from rainband.sources.lake.history import Lake
+from rainband.sources.lake.history import History, Lake
 from rainband.topology.source_traits import SourceTraits
+
+MISSED_NOTE = "table missed at"
 
 
 @dataclass(kw_only=True)
 class LakeSource(SnapshotSource):
-    """Reads the table `name` of `system`. `connect` opens it, given all settings. The rest is as in `DeltaSpout`."""
+    """Reads the table `name` of `system`. `connect` opens it, given all settings. The rest is as in `DeltaSpout`.
+
+    `missed_at` is when a job without a position first failed to open the table.
+    """
 
     system: str
     name: str
@@ -35,11 +40,18 @@ class LakeSource(SnapshotSource):
     op_field: str
     skip_changes: bool
     poll_s: float
+    catches_up: bool = False
+    missed_at: datetime | None = None
 
     _takes_each = False
 
+    @property
+    def reads_commits(self) -> bool:
+        """Whether it reads on after its first version."""
+        return self.catches_up or not self.ends
+
     def _describe_source(self) -> SourceTraits:
-        traits = super()._describe_source()
+        traits = replace(super()._describe_source(), catches_up=self.catches_up)
         if traits.start or self.as_of is None:
             return traits
         start = self.as_of.isoformat() if isinstance(self.as_of, datetime) else f"version {self.as_of}"
@@ -54,17 +66,47 @@ class LakeSource(SnapshotSource):
             raise with_reason(error, "needs_snapshot")
         self.ends = True
 
+    def resume(self, positions: Mapping[str, Any]) -> None:
+        feed = self.context.feed
+        if not positions and feed is not None and MISSED_NOTE in feed.stored_notes:
+            self._note_miss(datetime.fromtimestamp(feed.stored_notes[MISSED_NOTE], UTC))
+
+    def _note_miss(self, moment: datetime) -> None:
+        """Store the time, so that a restart before the table appears skips no commit."""
+        self.missed_at = moment
+        if (feed := self.context.feed) is not None:
+            feed.notes[MISSED_NOTE] = moment.timestamp()
+            feed.moved()
+            feed.hurry()
+
     def open(self, partition: str, position: Any) -> Reader:
         from rainband.sources.lake.reader import LakeReader
 
         if position is None:
             self.report_new_snapshot(self.context.task)
-        lake = self.connect(self.settings | self.context.settings_in(self.secret))
         with ExitStack() as on_failure:
+            if position is None and not self.snapshot and self.missed_at is None:
+                on_failure.callback(self._note_miss, datetime.now(UTC))  # commits have real times, also in tests
+            lake = self.connect(self.settings | self.context.settings_in(self.secret))
             on_failure.callback(lake.close)
             reader = LakeReader(self, lake, position)
             on_failure.pop_all()
         return reader
+
+    def find_schema(self, history: History) -> Any:
+        """Return the columns that the spout offers: those of the only version that it reads, or else the newest."""
+        if self.as_of is None or self.reads_commits:
+            return history.schema
+        version = history.find(self.as_of, to_follow=False)
+        return history.schema if version is None else history.with_columns_of(version).schema
+
+    def needs_newer_columns(self, earlier: Sequence[str], newer: Sequence[str]) -> bool:
+        """Whether a field or the key has a column among the `newer` names, but none among the `earlier` ones."""
+        return any(
+            new_places and not old_places
+            for fields in (self.context.decoder.fields, Fields(self.key))
+            for old_places, new_places in zip(fields.places_in(earlier), fields.places_in(newer), strict=True)
+        )
 
     def choose_columns(self, names: list[str]) -> list[str]:
         """Return those columns of the table that the rows are made of. Raises Impasse if one is lacking."""

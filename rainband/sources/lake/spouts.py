@@ -53,13 +53,14 @@ class LakeSpout(SourceSpout[Model]):
         try:
             with closing(source.connect(settings)) as lake:
                 history = lake.load()
+                schema = None if history is None else source.find_schema(history)
         except UsageError:
             raise
         except Exception as error:  # each library and each store has its own
             raise _explain_unknown_columns(source, f"it cannot be opened here: {error}") from error
-        if history is None:
+        if schema is None:
             raise _explain_unknown_columns(source, "it does not exist")
-        return _make_row_schema(history.schema, source.op_field if source.key else "")
+        return _make_row_schema(schema, source.op_field if source.key else "")
 
     def source_context(self, task: TopologyContext, without: Collection[str] = ()) -> SourceContext:
         return super().source_context(task, [*without, *(self._added_fields if self.source_model() else ())])
@@ -71,14 +72,15 @@ class LakeSpout(SourceSpout[Model]):
     def _follows_output_of(self, sink: Any) -> str:
         source = self._lake_source
         written = set(sink.writes_to() if hasattr(sink, "writes_to") else ())
-        return f"the table {source.name}" if not source.ends and {source.system, source.name} <= written else ""
+        return f"the table {source.name}" if source.reads_commits and {source.system, source.name} <= written else ""
 
 
 class DeltaSpout(LakeSpout[Model]):
     """Reads the Delta Lake table at `path`, a folder or URL, exactly once. Requires the `delta` extra.
 
     It emits the rows of the newest version, or of the one `as_of` a number or a time, unless `snapshot` is false. With
-    `follow`, it then emits the rows of each later commit, for which it looks every `poll_s` seconds.
+    `follow`, it then emits the rows of each later commit, for which it looks every `poll_s` seconds. With
+    `catch_up`, it emits only the commits that exist when it starts, and ends. A run with its state continues there.
 
     With a `key`, each row also has `op_field`, which is "snapshot", "insert", "update" or "delete". Without one, the
     spout stops at a commit that deletes or replaces rows, unless `skip_changes` lets it leave out that whole commit.
@@ -97,6 +99,7 @@ class DeltaSpout(LakeSpout[Model]):
         of: type[Model] | None = None,
         event_time: str | EventTime | Callable[..., object] | None = None,
         follow: bool = False,
+        catch_up: bool = False,
         as_of: int | datetime | str | None = None,
         snapshot: bool = True,
         key: Sequence[str] = (),
@@ -113,6 +116,7 @@ class DeltaSpout(LakeSpout[Model]):
             settings=check_settings(who, settings),
             secret=secret,
             ends=not _check_flag(who, "follow", follow),
+            catches_up=_check_flag(who, "catch_up", catch_up),
             as_of=_parse_as_of(who, as_of),
             snapshot=_check_flag(who, "snapshot", snapshot),
             key=[key] if isinstance(key, str) else list(key),
@@ -127,8 +131,8 @@ class IcebergSpout(LakeSpout[Model]):
     """Reads the Iceberg table `table`, such as "shop.orders", exactly once. Requires the `iceberg` extra.
 
     `url`, `warehouse`, `catalog`, `settings` and `secret` work as in `IcebergSink`. `outputs`, `of`, `event_time`,
-    `follow`, `as_of`, `snapshot`, `key`, `op_field`, `skip_changes` and `poll_s` work as in `DeltaSpout`. A number in
-    `as_of` is the id of a snapshot.
+    `follow`, `catch_up`, `as_of`, `snapshot`, `key`, `op_field`, `skip_changes` and `poll_s` work as in `DeltaSpout`.
+    A number in `as_of` is the id of a snapshot.
     """
 
     def __init__(
@@ -144,6 +148,7 @@ class IcebergSpout(LakeSpout[Model]):
         of: type[Model] | None = None,
         event_time: str | EventTime | Callable[..., object] | None = None,
         follow: bool = False,
+        catch_up: bool = False,
         as_of: int | datetime | str | None = None,
         snapshot: bool = True,
         key: Sequence[str] = (),
@@ -160,6 +165,7 @@ class IcebergSpout(LakeSpout[Model]):
             settings=check_settings(who, settings) | make_catalog_settings(url, warehouse),
             secret=secret,
             ends=not _check_flag(who, "follow", follow),
+            catches_up=_check_flag(who, "catch_up", catch_up),
             as_of=_parse_as_of(who, as_of),
             snapshot=_check_flag(who, "snapshot", snapshot),
             key=[key] if isinstance(key, str) else list(key),
@@ -218,8 +224,10 @@ def _parse_as_of(who: str, as_of: object) -> int | datetime | None:
 def _check_options(who: str, source: LakeSource) -> None:
     if not (type(source.poll_s) in (int, float) and source.poll_s > 0):
         raise UsageError(f"{who}: poll_s is {source.poll_s!r:.80}", "Use a positive number of seconds")
-    if source.ends and not source.snapshot:
-        raise UsageError(f"{who}: without a snapshot, there is nothing to read", "Set follow to true")
+    if source.catches_up and not source.ends:
+        raise UsageError(f"{who}: catch_up ends at the newest commit, but follow never ends", "Use only one of them")
+    if not source.reads_commits and not source.snapshot:
+        raise UsageError(f"{who}: without a snapshot, there is nothing to read", "Set follow or catch_up to true")
     if source.key and source.skip_changes:
         raise UsageError(f"{who}: a key reads the changes that skip_changes leaves out", "Use only one of them")
 

@@ -172,12 +172,30 @@ def test_a_delta_restore_is_a_change(tmp_path):
     assert catch_up(spout, position)[0] == [(3, 30, "delete")]
 
 
-def test_a_rewrite_that_is_too_large_is_refused(orders, monkeypatch):
-    monkeypatch.setattr(changes, "COMPARED_BYTES_MAX", 10)
+@pytest.mark.slow
+def test_a_large_rewrite_is_compared_in_parts(orders, monkeypatch):
+    monkeypatch.setattr(changes, "COMPARED_BYTES_MAX", 2500)
+    orders.overwrite(*[(n, 0) for n in range(100)])
+    spout = orders.spout(follow=True, key=["id"])
+    _, position = catch_up(orders.spout(follow=True, snapshot=False))
+    orders.overwrite(*[(n, int(n in (50, 51))) for n in range(2, 102)])
+    expected = [(0, 0, "delete"), (1, 0, "delete"), (50, 1, "update"), (51, 1, "update")]
+    assert sorted(catch_up(spout, position)[0]) == [*expected, (100, 0, "insert"), (101, 0, "insert")]
+
+
+def test_a_large_rewrite_of_rows_with_one_key_is_refused(orders, monkeypatch):
+    monkeypatch.setattr(changes, "COMPARED_BYTES_MAX", 1000)
     _, position = catch_up(spout := orders.spout(follow=True, key=["id"]))
-    orders.overwrite((1, 11))
-    with pytest.raises(Impasse, match="too much to compare"):
+    orders.overwrite(*[(7, n) for n in range(100)])
+    with pytest.raises(Impasse, match="too many rows with the same id"):
         catch_up(spout, position)
+
+
+def test_a_stored_position_inside_the_changes_of_a_commit_continues(orders):
+    _, position = catch_up(spout := orders.spout(follow=True, key=["id"]))
+    orders.overwrite((1, 11), (3, 30))
+    position = (*position[:5], "changes to id, cents by id", 2)
+    assert catch_up(spout, position)[0] == [(3, 30, "insert")]
 
 
 def test_older_files_give_null_for_a_new_column(orders):
@@ -240,6 +258,7 @@ def test_an_idle_poll_loads_no_table(orders, monkeypatch):
     [
         ({"snapshot": False}, "nothing to read"),
         ({"key": ["id"], "skip_changes": True}, "only one of them"),
+        ({"follow": True, "catch_up": True}, "only one of them"),
         ({"follow": "false"}, "without quotes"),
         ({"as_of": "yesterday"}, "as_of is 'yesterday'"),
         ({"poll_s": 0}, "positive number"),
