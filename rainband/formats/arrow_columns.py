@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from typing import Any, get_args
@@ -217,10 +217,34 @@ def _are_subclasses(values: list[Any], kind: Any) -> bool:
 def _checked(wanted: list[Any], kind: Any) -> Any:
     if isinstance(kind, arrow.TimestampType):
         return arrow.array([None if value is None else _ticks(value, kind) for value in wanted], kind)
-    array = arrow.array(wanted, kind)
+    if arrow.types.is_nested(kind) and "arrow.uuid" in str(kind):  # Arrow converts UUIDs only at the top level
+        array = arrow.array(_uuids_to_bytes(wanted), _without_uuids(kind)).view(kind)
+    else:
+        array = arrow.array(wanted, kind)
     if not _same(array.to_pylist(), wanted):
         raise ValueError("it would be changed")
     return array
+
+
+def _uuids_to_bytes(value: Any) -> Any:
+    if type(value) in (list, tuple):
+        return type(value)(map(_uuids_to_bytes, value))
+    if type(value) is dict:
+        return {name: _uuids_to_bytes(part) for name, part in value.items()}
+    return value.bytes if type(value) is UUID else value
+
+
+def _without_uuids(kind: Any) -> Any:
+    """Return the type with 16 bytes in place of each UUID."""
+    if arrow.types.is_struct(kind):
+        return arrow.struct({field.name: _without_uuids(field.type) for field in kind})
+    if arrow.types.is_map(kind):
+        return arrow.map_(_without_uuids(kind.key_type), _without_uuids(kind.item_type))
+    if arrow.types.is_list(kind):
+        return arrow.list_(_without_uuids(kind.value_type))
+    if arrow.types.is_large_list(kind):
+        return arrow.large_list(_without_uuids(kind.value_type))
+    return kind.storage_type if kind == arrow.uuid() else kind
 
 
 def _as_stated(value: Any, choice: Any, stated: type | None) -> Any:
@@ -265,22 +289,43 @@ def _for_type(value: Any, kind: Any) -> Any:
 
 
 def _nested(value: Any, kind: Any) -> Any:
-    def item(value: Any, field: Any) -> Any:
-        if (converted := _for_type(value, field.type)) is None and not field.nullable:
-            raise ValueError(f"its part '{field.name}' needs a value")
-        return converted
-
-    is_keyed = isinstance(kind, arrow.MapType | arrow.StructType)
+    if isinstance(kind, arrow.MapType):
+        return _convert_map(value, kind)
+    is_keyed = isinstance(kind, arrow.StructType)
     wanted: Any = dict if is_keyed else list
     if not isinstance(value, wanted):
         raise TypeError(f"it is not a {wanted.__name__}")
-    if isinstance(kind, arrow.MapType):
-        return [(item(key, kind.key_field), item(each, kind.item_field)) for key, each in value.items()]
     if not is_keyed:
-        return [item(each, kind.value_field) for each in value]
+        return [_convert_part(each, kind.value_field) for each in value]
     if unknown := value.keys() - {field.name for field in kind}:
         raise ValueError(f"its key {unknown.pop()!r:.80} would be lost")
-    return {field.name: item(value.get(field.name), field) for field in kind}
+    return {field.name: _convert_part(value.get(field.name), field) for field in kind}
+
+
+def _convert_part(value: Any, field: Any) -> Any:
+    if (converted := _for_type(value, field.type)) is None and not field.nullable:
+        raise ValueError(f"its part '{field.name}' needs a value")
+    return converted
+
+
+def _convert_map(value: Any, kind: Any) -> list[tuple[Any, Any]]:
+    """Arrow accepts a repeated key, but other engines then refuse to read the whole file."""
+    if (given := find_map_entries(value)) is None:
+        raise TypeError("it is not a dict or a list of pairs")
+    entries = [(_convert_part(key, kind.key_field), _convert_part(item, kind.item_field)) for key, item in given]
+    keys = {repr(key) if isinstance(key, list | dict) else key for key, _ in entries}
+    if len(keys) < len(entries):
+        raise ValueError("it has a key twice")
+    return entries
+
+
+def find_map_entries(value: Any) -> Collection[Sequence[Any]] | None:
+    """Return the keys and values of a dict, or of a list of pairs as sources emit a map. Otherwise None."""
+    if isinstance(value, dict):
+        return value.items()
+    if isinstance(value, list) and all(isinstance(pair, tuple | list) and len(pair) == 2 for pair in value):
+        return value
+    return None
 
 
 def _ticks(value: Any, kind: Any) -> int:

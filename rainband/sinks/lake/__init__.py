@@ -12,5 +12,6 @@ Each staged batch names the one before it. If that is neither staged nor marked,
 
 A commit cannot refuse a row, so everything is checked before staging: the table by `LakeTable.check`, and the values by
 `rows.py`. `shaping.py` adds the columns and fields that new rows need. Staged rows keep the ids of Iceberg's fields,
-so a rename or a drop before their commit acts as if it came after it.
+so a rename or a drop before their commit acts as if it came after it. `lost_types.py` tells the user which new columns
+of a copy need a declared type.
 """

@@ -15,6 +15,7 @@ from typing import Any
 import pyarrow as arrow
 from msgspec import UNSET
 
+from rainband.formats.arrow_columns import find_map_entries
 from rainband.formats.plain import Columns, moment_of, plain
 from rainband.formats.script_types import in_utc
 from rainband.sinks.arrow_tables import schema_of_columns
@@ -142,7 +143,7 @@ def _item_field(kind: Any) -> Any:
 
 def _items_of(values: list[Any], kind: Any) -> list[Any]:
     if arrow.types.is_map(kind):
-        return list(chain.from_iterable(map(dict.values, _all_of(dict, values))))
+        return [item for value in values for _, item in find_map_entries(_simple(value)) or ()]
     return list(chain.from_iterable(_all_of(list, values)))
 
 
@@ -214,8 +215,9 @@ def trimmed(value: Any, kind: Any, on_loss: Callable[[], None]) -> Any:
         types = {field.name: field.type for field in kind}
         parts = {name: trimmed(part, types.get(name), on_loss) for name, part in simple.items()}
         return {name: part for name, part in parts.items() if name in types or part is not None}
-    if type(simple) is dict and arrow.types.is_map(kind):
-        return {name: trimmed(item, kind.item_type, on_loss) for name, item in simple.items()}
+    if arrow.types.is_map(kind):
+        entries = find_map_entries(simple)
+        return value if entries is None else [(name, trimmed(item, kind.item_type, on_loss)) for name, item in entries]
     if type(simple) is list and _has_items(kind):
         return [trimmed(item, _item_field(kind).type, on_loss) for item in simple]
     return value
@@ -231,8 +233,8 @@ def _with_zone(value: Any, kind: Any) -> Any:
         return in_utc(moment_of(value))
     if isinstance(value, dict) and arrow.types.is_struct(kind):
         return value | {field.name: _with_zone(value[field.name], field.type) for field in kind if field.name in value}
-    if isinstance(value, dict) and arrow.types.is_map(kind):
-        return {_with_zone(key, kind.key_type): _with_zone(item, kind.item_type) for key, item in value.items()}
+    if arrow.types.is_map(kind) and (entries := find_map_entries(value)) is not None:
+        return [(_with_zone(key, kind.key_type), _with_zone(item, kind.item_type)) for key, item in entries]
     if isinstance(value, list | tuple) and _has_items(kind):
         return [_with_zone(item, _item_field(kind).type) for item in value]
     return value

@@ -28,6 +28,7 @@ from rainband.sinks.lake.columns import (
     trimmed,
     with_zones,
 )
+from rainband.sinks.lake.lost_types import describe_lost_types
 from rainband.sinks.lake.rows import DELETED, UNSET_IN
 from rainband.sinks.lake.table import CREATED, UNTYPED, LakeTable, is_field_name
 from rainband.sinks.table_sink import Deletions
@@ -44,6 +45,7 @@ class Rules(NamedTuple):
     of: type | None
     deletions: Deletions
     commit_bytes: int
+    has_lake_source: bool  # its rows come from a table, whose types a new one is expected to get
 
 
 class Shaper:
@@ -67,6 +69,7 @@ class Shaper:
         fields = self._new_columns([], types, columns)
         if not fields:
             raise FailTuple("none of its fields has a valid column name", tups=tups)
+        self._report_lost_types(fields, columns)
         return arrow.schema(fields), {UNTYPED: json.dumps(untyped)} if untyped else {}
 
     def schema_for(self, columns: Columns) -> Any:
@@ -121,6 +124,12 @@ class Shaper:
         schema = self.schema_for(columns)
         if fields := self.additions(self.misfits(columns, schema), schema):
             self.table.add_columns(arrow.schema(fields))
+            self._report_lost_types(fields, columns)
+
+    def _report_lost_types(self, fields: Sequence[Any], columns: Columns) -> None:
+        if self.rules.has_lake_source:
+            for notice in describe_lost_types(fields, columns, self.rules.of, self.table):
+                self.notify(notice)
 
     def report_case_clashes(self, columns: Columns, schema: Any) -> None:
         """They often come from a deploy, so the user should not have to find them among the dead letters."""

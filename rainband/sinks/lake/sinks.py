@@ -58,6 +58,7 @@ class LakeSink(TableSink):
     _library: tuple[str, str]  # and its extra
     _writer: LakeWriter | None = None
     _commits_atomically = True
+    _has_lake_source = False
 
     def __init__(
         self,
@@ -97,6 +98,7 @@ class LakeSink(TableSink):
         self._context = context
         self._has_reported_loss = False
         self._notices: set[str] = set()
+        self._has_lake_source = _has_lake_source(context)
         if getattr(context, "is_first_start", False) and not context.task_index:
             self._refuse_unwritable_table()
         self._start_table(context)
@@ -185,7 +187,15 @@ class LakeSink(TableSink):
 
         columns = tuple([each.column for each in self._partitions])
         times = tuple([each.column for each in self._partitions if each.transform in TIME_UNITS])
-        return Rules((*self.key,), columns, times, self._of, self._deletions, self._commit_bytes)
+        return Rules(
+            key=(*self.key,),
+            partition_by=columns,
+            times=times,
+            of=self._of,
+            deletions=self._deletions,
+            commit_bytes=self._commit_bytes,
+            has_lake_source=self._has_lake_source,
+        )
 
     def cleanup(self) -> None:
         if self._writer is not None:
@@ -222,6 +232,14 @@ class LakeSink(TableSink):
         if notice not in self._notices:
             self._notices.add(notice)
             self._context.report_notice(notice)
+
+
+def _has_lake_source(context: TopologyContext) -> bool:
+    plan = context.plan
+    return any(
+        spout.reads.get("system") in (("Delta Lake",), ("Iceberg",)) and context.component in plan.downstream(name)
+        for name, spout in plan.components.items()
+    )
 
 
 class IcebergSink(LakeSink):

@@ -131,9 +131,11 @@ class LakeWriter:
 
     def delete_all(self) -> None:
         if self.folder is not None:
-            self._until_no_conflict(
-                lambda: self.table.commit(Change(self.table.schema().empty_table(), None, True), None)
-            )
+            self._until_no_conflict(self._truncate)
+
+    def _truncate(self) -> None:
+        no_rows = arrow.Table.from_batches([], self.table.schema())  # `empty_table` fails for a nested UUID
+        self.table.commit(Change(no_rows, None, True), None)
 
     def _commit_all(self, batches: list[Batch], staged: Collection[Batch]) -> None:
         assert self.folder is not None
