@@ -10,6 +10,7 @@ from rainband import Bolt, CustomGrouping, Topology, TopologyBuilder
 from rainband.config.settings import Config
 from rainband.drpc.components import BEGIN, DROP, FINISH, BatchBolt, PerRequest, RequestSpout, ReturnResult, RunBatches
 from rainband.errors import InvalidTopology
+from rainband.keywords import explain_methods
 
 SPOUT, RETURN = "requests", "return"
 
@@ -56,6 +57,7 @@ class Step:
         self.grouping, self.arguments = grouping, arguments
 
 
+@explain_methods
 class LinearDRPCTopologyBuilder:
     """Builds a chain of bolts that computes the DRPC `function`. `config` holds the topology's settings.
 

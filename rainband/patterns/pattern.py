@@ -10,6 +10,7 @@ from math import inf
 from typing import Any
 
 from rainband import InvalidTopology
+from rainband.keywords import explain_methods
 
 Condition = Callable[[Any], object] | Callable[[Any, Any], object]
 Times = int | tuple[int, int | float | None]
@@ -30,6 +31,7 @@ class PatternStep:
     forbidden: tuple[Condition, ...] = ()
 
 
+@explain_methods
 class Pattern:
     """A sequence of events to detect, built step by step. Raises InvalidTopology.
 

@@ -10,6 +10,7 @@ from typing import Any
 
 from rainband import RainbandError, TopologyContext
 from rainband.formats import Decoder, Fields
+from rainband.keywords import explain_constructor
 
 Found = list[tuple[Any, Any]]
 """Keys, each with one of its rows as a dict, or with the error that makes dead letters of those who ask for it."""
@@ -36,6 +37,7 @@ def is_whole(number: float | Decimal) -> bool:
     return Decimal(number).is_finite() and -(10**65) < number < 10**65 and number == int(number)
 
 
+@explain_constructor
 class ServerTable:
     """The base class for lookup tables in external systems. Subclasses define `find`.
 
@@ -50,6 +52,10 @@ class ServerTable:
     >>> [joined.right for joined in run_stream(orders.enrich(Plans("plans"), on="customer"), real=["*"])]
     [{'plan': 'fiber'}, None]
     """
+
+    def __init_subclass__(cls, **options: Any) -> None:
+        super().__init_subclass__(**options)
+        explain_constructor(cls)
 
     def __init__(self, name: str, of: type[Any] | None = None) -> None:
         self.name = name

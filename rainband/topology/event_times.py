@@ -14,6 +14,7 @@ from zoneinfo import ZoneInfo
 from rainband.clock import to_seconds
 from rainband.error_kinds import with_reason
 from rainband.errors import UsageError, ValueRefused
+from rainband.keywords import explain_constructor
 
 PER_SECOND = {"s": 1, "ms": 10**3, "us": 10**6, "ns": 10**9}
 SECONDS_MAX = 1e11  # the year 5138 in seconds, but 1973 in milliseconds
@@ -28,6 +29,7 @@ AMBIGUOUS = (
 )
 
 
+@explain_constructor
 @dataclass(frozen=True)
 class EventTime:
     """Specifies the `field` that holds a row's event time, and how to parse it. Pass it as a spout's `event_time`.

@@ -6,6 +6,7 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any, Union
 
+from rainband.keyword_hints import format_as_list
 from rainband.topology.plan import StreamPlan
 
 DEFAULT = "default"
@@ -47,12 +48,6 @@ Outputs = Union[Sequence[str], DirectStream, Mapping[str, Union[Sequence[str], D
 def is_name(value: object) -> bool:
     """Whether this is a valid name for a topology, a component or a stream."""
     return isinstance(value, str) and NAME.fullmatch(value) is not None
-
-
-def format_as_list(names: str | bytes) -> str:
-    """Return the list to write instead of a string of names: "['a', 'b']" for "a, b"."""
-    listed = [name.strip() for name in names.split(",") if name.strip()] if isinstance(names, str) else [names]
-    return f"{listed!r:.200}"
 
 
 def normalise(outputs: object) -> tuple[dict[str, StreamPlan], list[str]]:

@@ -13,12 +13,13 @@ import math
 from collections.abc import Sequence
 from dataclasses import dataclass, field, fields
 from datetime import UTC, date, datetime, timedelta, tzinfo
-from functools import lru_cache
-from typing import TYPE_CHECKING, TypeGuard
+from functools import lru_cache, wraps
+from typing import TYPE_CHECKING, Any, TypeGuard
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from rainband import InvalidTopology, Tuple, ValueRefused
 from rainband.durations import Seconds, in_seconds
+from rainband.keywords import explain_constructor
 
 Span = tuple[float, float]
 
@@ -67,6 +68,7 @@ class Aligned:
         return self.spans(time)[0]
 
 
+@explain_constructor
 @dataclass(frozen=True)
 class Tumbling(Aligned):
     """Consecutive, non-overlapping windows of `size_s` seconds, aligned to the Unix epoch plus `offset_s`.
@@ -97,6 +99,22 @@ class Tumbling(Aligned):
         return ((_edge(number * size_s + offset_s), _edge((number + 1) * size_s + offset_s)),)
 
 
+def _note_swaps(kind: type[Sliding]) -> type[Sliding]:
+    """Mark a window that has gaps although `every_s` was not named. The topology then warns of it."""
+    construct = kind.__init__
+
+    @wraps(construct)
+    def construct_and_note(window: Sliding, *arguments: Any, **keywords: Any) -> None:
+        construct(window, *arguments, **keywords)
+        if "every_s" not in keywords and window.every_s > window.size_s:
+            vars(window)["_may_be_swapped"] = True
+
+    kind.__init__ = construct_and_note  # type: ignore[assignment, method-assign]
+    return kind
+
+
+@_note_swaps
+@explain_constructor
 @dataclass(frozen=True)
 class Sliding(Aligned):
     """Sliding windows of `size_s` seconds that start every `every_s` seconds. They overlap if `every_s` is smaller.
@@ -179,6 +197,7 @@ def _edge(time: float) -> float:
     return time if time.is_integer() else round(time, 6)
 
 
+@explain_constructor
 class Calendar(Aligned):
     """Windows of a calendar in one time zone, where a day may have 23 or 25 hours."""
 
@@ -286,6 +305,7 @@ def _day_start(calendar: Calendar, day: date) -> float:
     return (midnight + timedelta(hours=calendar._start_hour)).timestamp()  # on the local clock, not elapsed hours
 
 
+@explain_constructor
 @dataclass(frozen=True)
 class Sessions:
     """Session windows, which group tuples less than `gap_s` apart. A session ends `gap_s` after its last tuple.
@@ -306,6 +326,7 @@ class Sessions:
         _set_seconds(self, "Sessions", "gap_s")
 
 
+@explain_constructor
 @dataclass(frozen=True)
 class Last:
     """Count windows of a key's last `count` tuples, in arrival order.

@@ -1,0 +1,97 @@
+"""Rewrites Python's TypeError for a wrong keyword, so that it names the user's call and suggests a fix.
+
+The functions keep their signatures, and accept what they accepted. Nothing is inspected until a call has failed.
+"""
+
+from __future__ import annotations
+
+import inspect
+import re
+from collections.abc import Callable, Mapping, Sequence
+from functools import wraps
+from types import FrameType
+from typing import Any, TypeVar, get_overloads
+
+from rainband.keyword_hints import suggest_keyword
+
+Class = TypeVar("Class", bound=type[Any])
+UNPACKED = re.compile(r"Unpack\[(\w+)\]")
+
+
+def explain_constructor(kind: Class) -> Class:
+    """Decorate a class so that its own `__init__` explains wrong keywords. A user's class is left as it is."""
+    if is_ours(kind) and inspect.isfunction(constructor := vars(kind).get("__init__")):
+        kind.__init__ = wrap(constructor)
+    return kind
+
+
+def explain_methods(kind: Class) -> Class:
+    """Decorate a class so that its constructor and all its public methods explain wrong keywords."""
+    for name, method in list(vars(kind).items()):
+        if inspect.isfunction(method) and not name.startswith("_"):
+            setattr(kind, name, wrap(method))
+    return explain_constructor(kind)
+
+
+def is_wrapper(frame: FrameType) -> bool:
+    """Whether the frame belongs to these decorators, and so is not the place of a user's call."""
+    return frame.f_globals is globals()
+
+
+def is_ours(kind: type) -> bool:
+    return kind.__module__.startswith("rainband.")
+
+
+def wrap(method: Callable[..., Any]) -> Callable[..., Any]:
+    @wraps(method)
+    def call(*arguments: Any, **keywords: Any) -> Any:
+        try:
+            return method(*arguments, **keywords)
+        except TypeError as error:
+            if message := explain(error, method, arguments, keywords):
+                raise TypeError(message) from None
+            raise
+
+    return call
+
+
+def explain(error: TypeError, method: Callable[..., Any], arguments: Sequence[Any], keywords: Mapping[str, Any]) -> str:
+    """Return a better message for an error that is about the arguments of this call, or else ''."""
+    called = method.__name__
+    if called == "__init__" and arguments:  # which a public class may inherit from an internal one
+        called = next(filter(is_ours, type(arguments[0]).__mro__)).__name__
+    is_unbound = error.__traceback__ is not None and error.__traceback__.tb_next is None
+    known = list_keywords(method)
+    unknown = [] if known is None else [keyword for keyword in keywords if keyword not in known]
+    # Steps pass their options on, so a wrong one fails further down.
+    wrong = [keyword for keyword in unknown if is_unbound or f"argument {keyword!r}" in str(error)]
+    if known is None or not wrong:
+        return str(error).replace(method.__qualname__, called, 1) if is_unbound else ""
+    fix = suggest_keyword(wrong[0], known) or describe_arguments(method, len(arguments), known)
+    return f"{called}() got an unexpected keyword argument {wrong[0]!r}. {fix}"
+
+
+def list_keywords(method: Callable[..., Any]) -> list[str] | None:
+    """Return the keywords of a method and its overloads, or None if it takes any."""
+    names: list[str] = []
+    takes_any = False
+    has_typed_options = False
+    for form in (method, *get_overloads(method)):
+        for parameter in list(inspect.signature(form).parameters.values())[1:]:
+            if parameter.kind in (parameter.POSITIONAL_OR_KEYWORD, parameter.KEYWORD_ONLY):
+                names.append(parameter.name)
+            elif unpacked := UNPACKED.fullmatch(str(parameter.annotation)):
+                names += form.__globals__[unpacked[1]].__annotations__
+                has_typed_options = True
+            elif parameter.kind is parameter.VAR_KEYWORD:
+                takes_any = True
+    return None if takes_any and not has_typed_options else list(dict.fromkeys(names))
+
+
+def describe_arguments(method: Callable[..., Any], given: int, known: Sequence[str]) -> str:
+    """Return what the method takes, for a call with `given` positional arguments."""
+    missing = list(inspect.signature(method).parameters.values())[given:]
+    listed = f"Its keywords are {', '.join(sorted(known))}" if known else "It takes no keywords"
+    if missing and missing[0].kind is inspect.Parameter.POSITIONAL_ONLY:
+        return f"Pass {missing[0].name} by position, without a name. {listed}"
+    return listed
