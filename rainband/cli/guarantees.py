@@ -9,7 +9,7 @@ from rainband.topology.components import Bolt, Sink, StatefulBolt, can_seek
 from rainband.topology.delivery import AT_LEAST_ONCE, delivery_of, is_at_least_once
 from rainband.topology.graph import Topology
 from rainband.topology.plan import ComponentPlan, Plan
-from rainband.topology.slips import user_classes
+from rainband.topology.slips import has_own_attributes
 from rainband.topology.spout_acks import acks_when_processed
 from rainband.topology.streams import DEAD_LETTERS
 
@@ -47,7 +47,8 @@ def report_guarantee(
     of_state = "; state stays exactly once" if has_early_sink and not repeats else ""
     report(f"guarantee: {guarantee}, as far as the spouts and sinks allow it{of_state}")
     if (guarantee == "exactly once" or of_state) and (plain := find_plain_bolts(topology)):
-        report(f"ordinary attributes are not saved in {', '.join(plain)}; to keep a value, use State in a StatefulBolt")
+        bolts = f"{'bolt' if len(plain) == 1 else 'bolts'} {', '.join(map(repr, plain))}"
+        report(f"ordinary attributes are not saved in {bolts}; to keep a value, use State in a StatefulBolt")
     for line in promises(topology, spouts, starts, unread):
         report(line)
     return {
@@ -60,11 +61,11 @@ def report_guarantee(
 
 
 def find_plain_bolts(topology: Topology) -> list[str]:
-    """Return the user's own bolts that have no managed state, and are not sinks."""
+    """Return the user's own bolts that have attributes but no managed state, and are not sinks."""
     return [
         name
         for name, bolt in sorted(topology.components.items())
-        if isinstance(bolt, Bolt) and not isinstance(bolt, StatefulBolt | Sink) and user_classes(bolt)
+        if isinstance(bolt, Bolt) and not isinstance(bolt, StatefulBolt | Sink) and has_own_attributes(bolt)
     ]
 
 

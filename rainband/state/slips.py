@@ -54,7 +54,8 @@ class AttributeWatch:
     def _watch_all(self, attributes: dict[str, object]) -> None:
         """Also watch what `__init__` has set, and collections, unless `prepare` has used them."""
         for name, value in attributes.items():
-            if name.startswith("__") or _is_prepared(self.bolt, name) or _is_used_in(self.bolt, "prepare", name):
+            is_internal = name.startswith(("__", "_rainband_"))
+            if is_internal or _is_prepared(self.bolt, name) or _is_used_in(self.bolt, "prepare", name):
                 continue
             if isinstance(value, CONTAINERS):
                 self.initial_contents[name] = Contents(value)

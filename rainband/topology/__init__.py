@@ -21,8 +21,10 @@ Rules that span the topology
 - State and sinks: `stateful`, `holding`, `delivery`, `pace`.
 
 Warnings about users' code
-- `inspection`, `slips`, `input_slips`, `row_buffers`, `tick_buffers`, with `class_code`, which reads bytecode.
-- `time_warnings`: timers that do not sort, the times and keys of joins, and batches that outwait their rows.
+- `inspection`, `slips`, `input_slips`, `member_names`, `row_buffers`, `tick_buffers`, with `class_code`, which reads
+  bytecode.
+- `time_warnings`: timers that do not sort, windows without event time or with gaps, the times and keys of joins, and
+  batches that outwait their rows.
 - `advice`: hints for errors. `scaling_advice`: workers that would be idle.
 
 Also here: `conditions` and `probing` for probes, `pattern_index` for paths, and `prefetching` for compiled code.

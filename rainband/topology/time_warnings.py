@@ -1,7 +1,8 @@
-"""Warnings about timers, joins and batches whose results may differ from what their author expects. Pure."""
+"""Warnings about timers, windows, joins and batches whose results may differ from what their author expects. Pure."""
 
 from __future__ import annotations
 
+import inspect
 from collections.abc import Iterator, Mapping
 from itertools import combinations
 
@@ -11,7 +12,7 @@ from rainband.topology.components import StatefulBolt, overrides
 from rainband.topology.declared import Declaration, DeclaredComponent
 from rainband.topology.plan import ComponentPlan, Plan
 from rainband.topology.retry_order import readers_of
-from rainband.topology.slips import user_classes, warning_for
+from rainband.topology.slips import may_backdate, user_classes, warning_for
 from rainband.topology.stateful import awaits, gets_event_times, side_inputs_of
 
 UNSORTED_TIMERS = (
@@ -33,6 +34,8 @@ def warn_of_time(declaration: Declaration, plan: Plan) -> Iterator[str]:
     known = {declared.id: declared for declared in declaration.components}
     for declared in declaration.components:
         yield from _warn_of_unsorted_timers(declared, known)
+        yield from _warn_of_processing_time(declared, known, plan)
+        yield from _warn_of_gaps(declared, plan.components[declared.id])
         yield from _warn_of_result_time(declared, known, plan)
         yield from _warn_of_key_order(declared, plan.components[declared.id])
         yield from _warn_of_batch_wait(declared, plan)
@@ -51,6 +54,42 @@ def _warn_of_unsorted_timers(declared: DeclaredComponent, known: Mapping[str, De
         return
     fix = ACCEPT_ORDER if awaits(bolt) else CHOOSE_ORDER
     yield from warning_for(bolt, "unsorted-timers", f"bolt '{declared.id}': {UNSORTED_TIMERS}. {fix}")
+
+
+def _warn_of_processing_time(
+    declared: DeclaredComponent, known: Mapping[str, DeclaredComponent], plan: Plan
+) -> Iterator[str]:
+    """`lateness_s` suggests that `event_time` was forgotten, unless a component gives the rows their time."""
+    planned = plan.components[declared.id]
+    if not (planned.waits and planned.lateness_s) or planned.only_combines:
+        return
+    above = [name for name in known if name == declared.id or declared.id in plan.downstream(name)]
+    if any(plan.components[name].dated or may_backdate(known[name].snapshot.original) for name in above):
+        return
+    text = (
+        "it has lateness_s, but no spout above it has event_time, so it uses processing time. "
+        "Set event_time on the source, or remove lateness_s"
+    )
+    yield from _warn_of_bolt(declared, "no-event-time", text)
+
+
+def _warn_of_gaps(declared: DeclaredComponent, planned: ComponentPlan) -> Iterator[str]:
+    if not planned.waits or planned.only_combines:
+        return
+    window = inspect.getattr_static(declared.snapshot.original, "window", None)  # a property must not run
+    if inspect.getattr_static(window, "_may_be_swapped", False):
+        text = (
+            f"{window!r} leaves gaps, whose rows are in no window. The size comes first, unlike in SQL's HOP. "
+            "If you want the gaps, name every_s="
+        )
+        yield from _warn_of_bolt(declared, "window-gaps", text)
+
+
+def _warn_of_bolt(declared: DeclaredComponent, slip: str, text: str) -> list[str]:
+    """A step has no class in which to silence the warning."""
+    bolt = declared.snapshot.original
+    warning = f"bolt '{declared.id}': {text}"
+    return warning_for(bolt, slip, warning) if user_classes(bolt) else [warning]
 
 
 def _warn_of_result_time(

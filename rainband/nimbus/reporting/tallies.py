@@ -65,9 +65,7 @@ def waiting_from(name: str, plan: Plan) -> tuple[str, ...]:
 
 
 def may_get_late_rows(component: ComponentPlan) -> bool:
-    # The step that pre-aggregates for a window follows the watermark too, but keeps nothing and passes late rows on.
-    only_combines = component.is_step and component.has_records and not (component.states or component.layout)
-    return component.waits and component.may_get_late_rows and not only_combines
+    return component.waits and component.may_get_late_rows and not component.only_combines
 
 
 def with_tallies(statistics: Statistics, tallies: Mapping[str, Tally], plan: Plan) -> Statistics:

@@ -98,7 +98,9 @@ def test_a_choice_in_the_class_or_on_the_instance_ends_the_warning(choice):
 
 
 def test_timers_in_processing_time_or_with_any_order_get_no_warning():
-    assert not warnings_for(Overdue(), event_time=None)
+    undated = Overdue()
+    undated.lateness_s = None
+    assert not warnings_for(undated, event_time=None)
     assert not warnings_for(Overdue(), ordered=False)
 
 

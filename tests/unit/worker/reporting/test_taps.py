@@ -50,6 +50,11 @@ class AsyncDouble(Bolt):
         self.emit_many([[tup["word"], 2 * tup["number"]]])
 
 
+class DictDouble(Double):
+    def execute(self, tup: Tuple) -> None:
+        self.emit({"twice": 2 * tup["number"], "word": tup["word"]})
+
+
 class Count(Bolt):
     def execute(self, tup: Tuple) -> None:
         pass
@@ -98,7 +103,7 @@ def test_it_shows_what_a_bolt_is_given() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("double", [Double(), AsyncDouble()])
+@pytest.mark.parametrize("double", [Double(), AsyncDouble(), DictDouble()])
 def test_it_shows_what_a_component_emits(double: Bolt) -> None:
     with LocalCluster(virtual_clock=True) as cluster:
         running = submit(cluster, double=double)
