@@ -119,7 +119,7 @@ export class Canvas {
     const marks = ["node step", ["source", "sink"].includes(kind) && kind, name === page.chosen && "chosen", isOpen(preview) ? "open" : preview?.error && "failing", preview?.waits_for && "waiting", running && findingOf(now, running)?.verdict, this.drag?.over === name && "aimed"];
     return h("div", { key: name, class: "place", style: { left: `${x}px`, top: `${y - this.shape.tall / 2}px`, width: `${BOX.width}px`, height: `${this.shape.tall}px` } },
       h("button", { type: "button", class: marks.filter(Boolean).join(" "), "data-step": name, "aria-current": name === page.chosen && "true", tabindex: name === page.chosen ? 0 : -1,
-        title: `${name}: ${step.summary}`, "aria-label": `${name}, ${what}, ${rows}${step.inputs.length ? `, reads ${step.inputs.join(" and ")}` : ""}`, onclick: () => page.choose(name) },
+        title: `${name}: ${step.summary}`, "aria-description": `${what}${step.inputs.length ? `, reads ${step.inputs.join(" and ")}` : ""}`, onclick: () => page.choose(name) },
         h("small", { class: "kind" }, icon(page.formOf(step)), title), h("strong", null, name.split(/(?<=_)/).map((part) => [part, h("wbr")])), h("small", { class: "summary" }, step.summary || "\u00a0"),
         h("span", { class: "count" }, rows), live && h("span", { class: "count live", title: live.title }, isFinished(now) ? live.text : `live: ${live.text}`),
         live?.totals && h("span", { class: "count totals", title: live.title }, live.totals),
