@@ -48,7 +48,7 @@ class Comparison:
     def _read_part(self, part: int, parts: int, columns: Sequence[str]) -> Iterator[Any]:
         if (changes := self._compare(part, parts)) is None:
             raise Lost(f"the next commit rewrites too many rows with the same {', '.join(self.key)}, which is no key")
-        return iter(changes.to_batches())
+        yield from changes.to_batches()
 
     def _compare(self, part: int, parts: int) -> Any:
         """Return the changes in one part, or None if its rows are too large."""
