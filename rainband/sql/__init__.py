@@ -2,7 +2,8 @@
 
 `planning` splits the query with sqlglot into *branches*, which are statements without state, and *stages*, which keep
 rows until the watermark says that a result is complete. `plan.py` describes both. `running` has the components, in
-which DuckDB executes the statements, and `topology.py` connects them.
+which DuckDB executes the statements, and `topology.py` connects them. `light_scripts.py` decides how much of a backlog
+they get at once.
 
 sqlglot splits a query and DuckDB runs the parts, so rainband has no parser, type checker or evaluator. A call of DuckDB
 costs milliseconds, so Arrow tables travel as tuples, state is kept by a few *buckets* instead of by key, and one call

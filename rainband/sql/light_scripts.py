@@ -1,0 +1,47 @@
+"""Decides whether a script is *light*: it aggregates its rows, and none of them can take long, or become many.
+
+Such a script reads a backlog in larger calls, because much of an aggregate's cost is per batch. Any other would gain
+little, need several times the memory, and make its checkpoints, deploys and stops wait longer.
+"""
+
+from __future__ import annotations
+
+from sqlglot import exp
+
+from rainband.buckets import local_path
+from rainband.sinks import FileSink
+from rainband.sql.planning.binder import aggregates_in
+from rainband.sql.planning.expansion import window_of
+from rainband.sql.planning.script import Output, Script
+from rainband.sql.syntax import Node, function_name
+
+MULTIPLYING_FUNCTIONS = ("unnest", "unlist", "regexp_split_to_table", "generate_subscripts")
+
+
+def is_light(script: Script) -> bool:
+    if script.functions or script.statics or not all(map(_is_written_locally, script.outputs)):
+        return False
+    queries = [query for _, query in script.written_queries]
+    nodes = [node for query in queries for node in query.walk()]
+    table_names = [node.name for node in nodes if isinstance(node, exp.Table)]
+    reads_table_twice = len(set(table_names)) < len(table_names)
+    return all(map(_has_aggregate, queries)) and not reads_table_twice and not any(map(_multiplies_rows, nodes))
+
+
+def _is_written_locally(output: Output) -> bool:
+    """A server may be slow, and so may the bolt that gets the rows of a SELECT."""
+    if type(output.sink) is FileSink:
+        return local_path(output.sink.folder) is not None
+    return output.table is not None and output.table.connector == "sqlite"
+
+
+def _has_aggregate(query: Node) -> bool:
+    return any(select.args.get("group") or aggregates_in(*select.expressions) for select in query.find_all(exp.Select))
+
+
+def _multiplies_rows(node: Node) -> bool:
+    """HOP counts even below an aggregate, which cannot always share panes."""
+    if isinstance(node, exp.Join | exp.Unnest) or function_name(node) in MULTIPLYING_FUNCTIONS:
+        return True
+    window, _ = window_of(node) or (None, None)
+    return window is not None and window.kind == "hop"
