@@ -32,6 +32,7 @@ OF_SQL: dict[str, tuple[FieldKind, str]] = {
     "batch_s": ("number", "spout"),
     "batch_rows": ("number", "spout"),
     "idle_s": ("number", "spout"),
+    "outage_hold_s": ("number", "spout"),
     "ttl_s": ("number", "spout"),
     "delete_if": ("pairs", "spout"),
     "op_field": ("text", "sink"),

@@ -29,6 +29,7 @@ SHARED = {
     "batch_s": Option("Batch interval (seconds)", "A shorter interval lowers latency but uses more CPU."),
     "batch_rows": Option("Maximum batch size (rows)"),
     "idle_s": Option("Idle after (seconds)", "An idle source no longer holds back the watermark."),
+    "outage_hold_s": Option("Wait for an outage (seconds)", "By default, results wait until the source is back."),
     "ttl_s": Option("Rows expire after (seconds)", "Each row is deleted this long after its event time."),
     "delete_if": Option("Delete marker", "A row with these values deletes the row with its key."),
     "op_field": Option("Operation column", "If you name one, such as `op`, an updating result is written "

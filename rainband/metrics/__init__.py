@@ -15,6 +15,7 @@ and give `ComponentStatistics` or `TaskStatistics` a field of the same name.
 - `diagnosis`: what limits the speed.
 - `trends`: the last minute.
 - `proofs`, `health`: what a healthy topology must show, and the verdict: healthy, degraded or failing.
+- `awaited_sources`: which results wait for a source that is down or idle.
 - `held_logs`: replication slots that unfinished rows hold back.
 - `bad_rows`: the findings on dead letters and late rows, and their tolerance.
 - `row_safety`: whether the rows of a finding are safe, which its advice says first.

@@ -14,6 +14,7 @@ from math import inf
 import msgspec
 
 from rainband.metrics import proofs
+from rainband.metrics.awaited_sources import find_waits_for_outages, find_waits_for_quiet_sources
 from rainband.metrics.bad_rows import are_tolerated_retries, find_bad_rows, with_letters_before
 from rainband.metrics.crashes import find_crashing_worker
 from rainband.metrics.diagnosis import (
@@ -75,6 +76,7 @@ def with_health(
     tolerated = [finding for finding in findings if finding.verdict is Verdict.HEALTHY]
     findings = [finding for finding in findings if finding.verdict is not Verdict.HEALTHY]
     findings += of_windows(now)
+    findings += find_waits_for_outages(now)
     if write_error:
         text = sentence(f"Checkpoints are failing because {write_error}")
         cure = "Free up space or repair the storage. Checkpoints will then resume without data loss."
@@ -91,7 +93,7 @@ def with_health(
             findings.append(found)
     findings = findings or ([] if now.drained else list(proofs.of_backlog(now, lately)))
     findings += unsaved
-    notes = [*find_mixed_releases(now), *notes]
+    notes = [*find_mixed_releases(now), *find_waits_for_quiet_sources(now), *notes]
     is_healthy = not findings
     findings = list(explain_errors([*sorted(findings, key=rank), *sorted(tolerated, key=rank)], now, lately, terms))
     findings.sort(key=lambda finding: finding.verdict is Verdict.HEALTHY)

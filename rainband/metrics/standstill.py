@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from rainband.records.heartbeats import EventClock
+from rainband.records.heartbeats import Activity, EventClock
 from rainband.records.statistics import ComponentStatistics
 
 STILL_S = 10.0
@@ -51,9 +51,12 @@ def origin_of(components: Mapping[str, ComponentStatistics], name: str) -> str:
 
 
 def live_table(components: Mapping[str, ComponentStatistics], name: str) -> str:
-    """A spout that the bolt waits for to catch up, and that reports no lag, or ''."""
-    spouts = clock_of(components, name).awaited_spouts
-    return next((spout for spout in spouts if spout in components and components[spout].lag is None), "")
+    """A spout that the bolt waits for to catch up, and that is being read but reports no lag, or ''."""
+    for spout in clock_of(components, name).awaited_spouts:
+        if spout in components and components[spout].lag is None:
+            if clock_of(components, spout).activity not in (Activity.OPENING, Activity.DOWN):
+                return spout
+    return ""
 
 
 def catch_up_advice(spout: str) -> str:
@@ -68,11 +71,13 @@ def is_on_waiting_cycle(components: Mapping[str, ComponentStatistics], origin: s
 
 def waits_for_time(component: ComponentStatistics) -> bool:
     """Whether it has work at a later event time, but its clock stands still."""
-    size, clock = component.state, component.event_clock
-    return (
-        clock is not None and clock.still_s >= STILL_S
-        and size is not None and size.windows + size.timers - size.real_timers + size.tuples > 0
-    )  # fmt: skip
+    clock = component.event_clock
+    return clock is not None and clock.still_s >= STILL_S and has_waiting_work(component)
+
+
+def has_waiting_work(component: ComponentStatistics) -> bool:
+    size = component.state
+    return size is not None and size.windows + size.timers - size.real_timers + size.tuples > 0
 
 
 def clock_of(components: Mapping[str, ComponentStatistics], name: str) -> EventClock:
@@ -85,6 +90,8 @@ def reason(components: Mapping[str, ComponentStatistics], name: str) -> str:
     held_by = f"`{held_by}`" if held_by in components else held_by
     if is_on_waiting_cycle(components, name):
         return f"`{name}` and {held_by} are on a cycle, and wait for each other"
+    if (activity := clock_of(components, name).activity) in (Activity.OPENING, Activity.DOWN):
+        return f"`{name}` is {activity}"
     if held_by:
         return f"`{name}` is waiting for {held_by}"
     if components[name].kind == "spout" and not components[name].emitted_per_s:

@@ -8,10 +8,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
+import msgspec
+
 from rainband.legacy_texts import outage_kind_in
 from rainband.metrics.histogram import added, quantile, value_of
 from rainband.metrics.user import WHOLE_MAX
-from rainband.records.heartbeats import TASK_MEASURES, EdgeCount, EventClock, StateSize, TaskCount
+from rainband.records.heartbeats import TASK_MEASURES, Activity, EdgeCount, EventClock, StateSize, TaskCount
 from rainband.records.statistics import ComponentStatistics, Distribution, EdgeStatistics, Latency, TaskStatistics
 
 SECONDS_MIN = 0.1  # shorter times give no meaningful rate
@@ -132,8 +134,12 @@ def to_row_count(value: float) -> int:
 
 
 def furthest_behind(clocks: Sequence[EventClock]) -> EventClock | None:
-    """The clock that those after the component go by."""
-    return min(clocks, key=lambda at: float("-inf") if at.clock is None else at.clock, default=None)
+    """The clock that those after the component go by, with the activity that holds them back most."""
+    behind = min(clocks, key=lambda at: float("-inf") if at.clock is None else at.clock, default=None)
+    if behind is None:
+        return None
+    activities = {clock.activity for clock in clocks}
+    return msgspec.structs.replace(behind, activity=next((kind.value for kind in Activity if kind in activities), ""))
 
 
 def whole_size(sizes: Sequence[StateSize]) -> StateSize | None:

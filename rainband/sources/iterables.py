@@ -67,6 +67,11 @@ class IterableSpout(SourceSpout[Model]):
                 raise UsageError("IterableSpout: the values of its rows have no names", "Pass outputs=[...]")
             self.guess_outputs(list({name: None for item in first for name in named_values(item) or ()}) or ["value"])
 
+    @property
+    def _is_loading(self) -> bool:
+        source = self.make_source()
+        return isinstance(source, Iterated) and source.is_loading
+
 
 def _sequence_of(items: Any) -> Sequence[Any]:
     if isinstance(items, Iterator | AsyncIterable):
@@ -149,6 +154,7 @@ class ListReader(ItemReader):
 class Iterated(Source):
     ends = True
     blocking = True
+    is_loading = False  # the function has been called, and has not returned yet
 
     def __init__(self, function: Callable[[], Any], repeatable: bool) -> None:
         self.function = function
@@ -204,7 +210,9 @@ class IteratorReader(ItemReader):
         self.skipped = self.position if source.replays else 0
         self.ahead = ReadAhead()
         self.error: Exception | None = None
-        self.thread = threading.Thread(target=self._run, args=[source.function], name="rainband-items", daemon=True)
+        self.source = source
+        source.is_loading = True
+        self.thread = threading.Thread(target=self._run, name="rainband-items", daemon=True)
         self.thread.start()
 
     def read(self, limit: int) -> Block:
@@ -219,19 +227,22 @@ class IteratorReader(ItemReader):
     def close(self) -> None:
         self.ahead.close()
 
-    def _run(self, function: Callable[[], Any]) -> None:
+    def _run(self) -> None:
         try:
-            items = function()
+            items = self.source.function()
             if inspect.isawaitable(items) or isinstance(items, AsyncIterable):
                 asyncio.run(self._run_async(items))
             else:
+                self.source.is_loading = False
                 all(map(self._put, items))
         except BaseException as error:
+            self.source.is_loading = False
             self.error = error if isinstance(error, Exception) else RuntimeError(f"the iterator raised {error!r}")
 
     async def _run_async(self, items: Any) -> None:
         self._keep_awake()
         items = await items if inspect.isawaitable(items) else items
+        self.source.is_loading = False
         if not isinstance(items, AsyncIterable):
             all(map(self._put, items))
             return

@@ -65,7 +65,7 @@ def find_due_times(worker: Worker, stand_ins: Collection[str], now: float) -> It
     yield from (bolt.tuples.due_at for bolt in worker.wiring.holding.values())
     yield from (bolt.state.waits.real.next_at() for bolt in worker.wiring.stateful.values())
     for spout in worker.wiring.local_spouts.values():
-        yield spout.runner.idle_since + spout.instance.idle_s
+        yield spout.watch.idle_at
         if is_schedule(spout.instance):
             yield spout.instance.make_source().timetable.find_next(spout.runner.empty_at)
         elif spout.component not in stand_ins and not spout.exhausted:

@@ -30,7 +30,7 @@ from rainband.topology.event_times import field_of
 from rainband.topology.failure_hooks import failure_hooks, lacks_hook
 from rainband.topology.row_times import accepts
 from rainband.topology.state import declarations_of
-from rainband.topology.stateful import awaits
+from rainband.topology.stateful import awaits, is_duration
 
 RETURNLESS = ("execute", "execute_batch", "next_tuple")
 ARGUMENTS = {
@@ -189,6 +189,8 @@ def _problems_of_settings(component: Component) -> Iterator[str]:
         yield "a MailboxBolt must not wait or block: do that in the thread to which it passes its tuples"
     if type(component.max_in_flight) is not int or component.max_in_flight < 1:
         yield f"max_in_flight is {component.max_in_flight!r:.40}: use a whole number of at least 1"
+    if isinstance(component, Spout) and not (component.outage_hold_s is None or is_duration(component.outage_hold_s)):
+        yield f"outage_hold_s is {component.outage_hold_s!r:.40}: use a number of seconds of at least 0, or None"
     if isinstance(component, ReliableSpout):
         if type(component.max_retries) is not int or component.max_retries < 0:
             yield f"max_retries is {component.max_retries!r:.40}: use a whole number of at least 0"

@@ -95,6 +95,7 @@ class SpoutProgress:
         self.look_at = 0.0
         self.unread = unread
         self.hidden: dict[str, bool] = {}  # see `await_hidden`
+        self.left_out: frozenset[str] = frozenset()  # see `leave_out`
         self.partitions: dict[str, tuple[float, float]] = {}  # highest time, and when it was emitted
         self.by_watermark: list[tuple[float, str]] = []  # a heap of them, with times that may be out of date
         self.slowest = ""  # as the last scan of them has found
@@ -152,6 +153,11 @@ class SpoutProgress:
     def await_hidden(self, partitions: dict[str, bool]) -> None:
         """These partitions have rows that cannot be read yet, so they are not silent. See `Feed.await_hidden`."""
         self.hidden = partitions
+
+    def leave_out(self, partitions: frozenset[str]) -> None:
+        """These partitions have been down for too long, so they may become silent although they have rows."""
+        self.left_out = partitions
+        self.hidden = {name: is_blocked for name, is_blocked in self.hidden.items() if name not in partitions}
 
     def await_partitions(self, now: float) -> None:
         """None of the partitions counts as silent yet, because they may have got rows while nobody read them."""
@@ -329,7 +335,9 @@ class SpoutProgress:
 
     def unread_now(self) -> Collection[str]:
         """The partitions that may have rows that were not read yet."""
-        return self.unread() if self.unread is not None else ()
+        if self.unread is None:
+            return ()
+        return set(self.unread()) - self.left_out if self.left_out else self.unread()
 
 
 class SourceReadings:

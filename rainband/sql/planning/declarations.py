@@ -87,6 +87,8 @@ def _add_options(table: Table, create: exp.Create) -> None:
         if name in OWN_OPTIONS and not (type(value) in (int, type(OWN_OPTIONS[name])) and value > 0):
             fix = f"Use a positive number, such as {OWN_OPTIONS[name]}"
             raise QueryRefused(at(options[name], f"{name} is {value!r}"), fix)
+        if name == "outage_hold_s" and not (type(value) in (int, float) and value >= 0):
+            raise QueryRefused(at(options[name], f"outage_hold_s is {value!r}"), "Use seconds, such as 0 or 600")
         if name == "delivery" and value not in DELIVERIES:
             raise QueryRefused(at(options[name], f"delivery is {value!r}"), "Write 'exactly-once' or 'at-least-once'")
         if name == "ordered" and not isinstance(value, bool):

@@ -1,0 +1,53 @@
+"""Says which results wait for which source, and how to let time go on. Pure."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+
+from rainband.metrics.diagnosis import listed
+from rainband.metrics.standstill import clock_of, has_waiting_work, origin_of, waits_for_time
+from rainband.records.health import Finding, Verdict
+from rainband.records.heartbeats import Activity
+from rainband.records.statistics import Statistics
+
+KIND = "waits_for_source"
+
+
+def find_waits_for_outages(now: Statistics) -> Iterator[Finding]:
+    """Yield a finding for each spout whose outage has stopped a watermark, or keeps rows waiting for their table."""
+    components = now.components
+    waiting_bolts: defaultdict[str, list[str]] = defaultdict(list)
+    for name, component in components.items():
+        if waits_for_time(component):
+            origin = origin_of(components, name)
+            for spout in clock_of(components, origin).awaited_spouts or [origin]:
+                if spout in components and clock_of(components, spout).activity == Activity.DOWN:
+                    waiting_bolts[spout].append(name)
+    for spout, bolts in waiting_bolts.items():
+        text = f"{_describe_wait(bolts, spout)}, which is down."
+        cure = (
+            "They will follow when it is back. To let time go on without it, deploy with outage_hold_s = 0 on "
+            f"`{spout}`. The rows that it has missed may then be late."
+        )
+        yield Finding.of(Verdict.DEGRADED, KIND, text, cure, spout)
+
+
+def find_waits_for_quiet_sources(now: Statistics) -> Iterator[Finding]:
+    """Yield a note for each idle spout that keeps the rows of a finished one waiting. It may just be slow."""
+    waiting_bolts: defaultdict[str, list[str]] = defaultdict(list)
+    for name, component in now.components.items():
+        if has_waiting_work(component):
+            for spout in clock_of(now.components, name).quiet_spouts:
+                waiting_bolts[spout].append(name)
+    for spout, bolts in waiting_bolts.items():
+        text = (
+            f"{_describe_wait(bolts, spout)}, which is idle. Another source has finished with later rows, but the "
+            "watermark only advances in real time from the last row of an idle source."
+        )
+        cure = f"To let time go on, make `{spout}` emit a newer row, or finish."
+        yield Finding.of(Verdict.HEALTHY, KIND, text, cure, spout)
+
+
+def _describe_wait(bolts: list[str], spout: str) -> str:
+    return f"The results of {listed([f'`{bolt}`' for bolt in bolts])} are waiting for `{spout}`"

@@ -1,0 +1,76 @@
+"""Collects the facts from which `decide_activity` tells what a spout task is doing, and restarts its idle time."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rainband.records.heartbeats import Activity
+from rainband.watermarks.activity import CANNOT_ANSWER, OutageTimer, decide_activity
+from rainband.watermarks.progress import BEGINNING, END
+from rainband.worker.spouts.task import PAUSE_MIN_S
+
+if TYPE_CHECKING:
+    from rainband.worker.spouts.local_spout import LocalSpout
+
+
+class ActivityWatch:
+    """Keeps the `activity` of a spout task, as of the last `update`."""
+
+    def __init__(self, spout: LocalSpout) -> None:
+        self.spout = spout
+        self.idle_s = float(spout.instance.idle_s)
+        hold_s = spout.instance.outage_hold_s
+        self.outage_timer = OutageTimer(END if hold_s is None else hold_s, gap_s=self.idle_s)
+        self.activity = Activity.OPENING
+        self.unable_at = BEGINNING  # when it last could not answer
+
+    @property
+    def idle_at(self) -> float:
+        """When it becomes idle, unless it emits before."""
+        return max(self.spout.runner.idle_since, self.unable_at) + self.idle_s
+
+    def update(self, now: float, is_table: bool, is_on_wall_clock: bool) -> None:
+        """`is_table` means that the spout feeds a side input. Only then is a loading function waited for."""
+        spout = self.spout
+        runner = spout.runner
+        progress = runner.emitter.progress
+        if self.activity in CANNOT_ANSWER:  # it may have stayed so until this moment
+            self.unable_at = now
+        is_raising = runner.pause_s > PAUSE_MIN_S
+        reports_outage = bool(spout.context.metrics.outage)
+        is_given_up = self.outage_timer.update(is_raising or reports_outage, now)
+        if is_given_up or progress.left_out:
+            progress.leave_out(self._find_down_partitions() if is_given_up else frozenset())
+        is_paused = not runner.active or now - runner.held_at >= self.idle_s or runner.paused_until == END
+        if is_paused or (is_raising and not is_given_up):
+            runner.reset_idle()
+        elif is_raising:
+            runner.note_idle(now)  # which only a call that returns would do
+        self.activity = decide_activity(
+            has_ended=(runner.finished or spout.exhausted) and not runner.is_reading,  # that call may still emit
+            is_opening=not spout.opened or (is_table and getattr(spout.instance, "_is_loading", False)),
+            is_paused=is_paused,
+            is_down=not is_given_up and (is_raising or (reports_outage and self._keeps_dated_rows())),
+            is_silent=self._is_silent(now) and (is_on_wall_clock or not progress.hidden),
+        )
+        if self.activity in CANNOT_ANSWER:
+            progress.await_partitions(now)
+
+    def _is_silent(self, now: float) -> bool:
+        runner = self.spout.runner
+        is_idle = runner.is_idle(now, self.idle_s) and now - self.unable_at >= self.idle_s
+        return is_idle and not runner.emitter.progress.unread_now()
+
+    def _keeps_dated_rows(self) -> bool:
+        """Whether rows with event times pile up in its source while it is down, and would be late afterwards."""
+        spout = self.spout
+        plan = spout.context.plan.components[spout.component]
+        has_event_times = plan.dated and plan.wall_clock_delay_s is None
+        return has_event_times and spout.reliable is not None and getattr(spout.instance, "_catches_up", True)
+
+    def _find_down_partitions(self) -> frozenset[str]:
+        """The outage of a user's spout covers all its partitions."""
+        instance = self.spout.instance
+        if hasattr(instance, "_down_partitions"):
+            return frozenset(instance._down_partitions)
+        return frozenset(instance.unread()) if self.spout.opened and hasattr(instance, "unread") else frozenset()
