@@ -14,7 +14,7 @@ from rainband.config.text import decode_text
 
 ALIASED_MAX = 1_000_000
 PLACEHOLDER = re.compile(r"\$\{([^{}\[\s]+)(?:\[(\d+)\])?\}")
-PROPERTY = re.compile(r"^[ \t]*([^#!\s=:][^\s=:]*)[ \t]*[=:]?[ \t]*(.*)$", re.MULTILINE)
+PROPERTY = re.compile(r"^[^\S\n]*([^#!\s=:][^\s=:]*)[^\S\n]*[=:]?[^\S\n]*(.*)$", re.MULTILINE)
 FILL = "Give values with --filter FILE, or --env-filter for ${ENV-NAME}"
 Arguments = list[Any] | dict[str, Any] | None
 

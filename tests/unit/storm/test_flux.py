@@ -124,6 +124,6 @@ def test_all_unknown_settings_are_named_at_once():
 
 @pytest.mark.parametrize("ending", ["\n", "\r\n", "\r"])
 def test_properties_are_read_with_any_line_ending(ending, tmp_path):
-    lines = ["# for development", "colour = red", "hosts: a, \\", "   b", "empty=", "last=1", ""]
+    lines = ["# for development", "colour\xa0=\xa0red", "hosts: a, \\", "   b", "empty=", "last=1", ""]
     (tmp_path / "dev").write_bytes(ending.join(lines).encode())
     assert read_properties(tmp_path / "dev") == {"colour": "red", "hosts": "a, b", "empty": "", "last": "1"}
