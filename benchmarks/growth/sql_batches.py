@@ -35,6 +35,7 @@ ITEMS = """CREATE TABLE items (id BIGINT, known BIGINT, slot BIGINT PRIMARY KEY,
 ROW = "n, n % ({0} * 2 // 3), n % {0}, 1700000000000 + n * (1800000 // {0})"
 SPAN = "INTERVAL 30 MINUTE"
 WITHIN = f"b.known = a.known AND b.seen BETWEEN a.seen - {SPAN} AND a.seen"
+UNEVEN = "if(slot % 2 = 0, 0, slot % 40)"  # one group has half of the rows, and 20 share the rest
 
 QUERIES = {
     "totals": "SELECT slot, count(*) FROM events GROUP BY slot",
@@ -42,6 +43,7 @@ QUERIES = {
     "distinct": "SELECT count(DISTINCT known), count(DISTINCT id), min(year(seen)), count(*) FROM events",
     "returning-distinct": "SELECT count(DISTINCT known), min(year(seen)), count(*) FROM events",
     "lost-extreme": "SELECT min(id), max(id), count(*) FROM items",
+    "uneven-extremes": f"SELECT min(id), max(id), min(millis), max(known) FROM items GROUP BY {UNEVEN}",
     "tied-extreme": "SELECT min(n) FROM (SELECT slot, count(*) AS n FROM events GROUP BY slot)",
     "median": "SELECT slot, median(id) FROM events GROUP BY slot",
     "top": "SELECT slot, id FROM events QUALIFY row_number() OVER (PARTITION BY slot ORDER BY id DESC) <= 3",

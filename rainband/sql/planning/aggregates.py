@@ -305,6 +305,7 @@ class Totals:
             replacing(whole, columns) if stale else "",
             first="" if self.rows.changes or not keys else self._select_first(batch, columns),
             reserve=self._select_reserve() if self.extremes else "",
+            reserve_parts=len(self.extremes),
             mend=self._mend(columns, sources, merged) if self.extremes else "",
             drops_rows=self.extremes_stay and has_extremes and not stale,
             distinct=self.distinct,

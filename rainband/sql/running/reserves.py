@@ -7,7 +7,6 @@ that is used up. A reserve is only a cache: it is not saved, and may be dropped 
 from __future__ import annotations
 
 from collections.abc import Callable
-from math import isqrt
 from typing import Any
 
 import numpy as np
@@ -18,18 +17,19 @@ from rainband.sql.running.hashing import among, distinct_hashes
 from rainband.sql.running.tables import Arrow, combined, with_column
 
 GROUP_ROWS_MIN = 2000  # a smaller group is read about as fast as its reserve
-BATCHES_MIN = 4  # that a reserve must outlast to pay for itself
+BATCHES_MIN = 4  # that a reserve of one part must outlast to pay for itself
 BYTES_MAX = 16 << 20  # of the reserves of a task
 
 
 class Reserves:
-    """Those of the groups with these `hashes`. `select` runs the statement `reserve` of their step.
+    """Those of the groups with these `hashes`. `select` runs their step's `reserve`, which has so many `parts`.
 
     The changes to these groups wait in `pending` until a reserve is needed, so a batch that loses no extreme is cheap.
     """
 
-    def __init__(self, select: Callable[[Arrow], Arrow]) -> None:
+    def __init__(self, select: Callable[[Arrow], Arrow], parts: int) -> None:
         self.select = select
+        self.parts = parts
         self.batches: dict[object, int] = {}  # how many each bucket has had
         self.clear()
 
@@ -37,7 +37,7 @@ class Reserves:
         self.hashes = np.zeros(0, np.uint64)
         self.rows: Arrow = None
         self.pending: Arrow = None
-        self.size = 0
+        self.sizes: dict[int, int] = {}  # how many rows each part of a group's reserve may have, by its hash
 
     def note_batch(self, bucket: object, batches_before: int) -> None:
         """Drop the reserves if they have seen a batch that the state of this bucket has not."""
@@ -64,20 +64,23 @@ class Reserves:
         hashes, counts = np.unique(everything[HASH].to_numpy(), return_counts=True)
         changed = np.sort(batch[HASH].to_numpy())
         changes = np.maximum(changed.searchsorted(hashes, "right") - changed.searchsorted(hashes), 1)
-        is_large = (counts >= GROUP_ROWS_MIN) & (counts >= BATCHES_MIN**2 * changes)
+        # Each part is grouped and sorted by itself, whereas one reading of all rows serves all extremes.
+        is_large = (counts >= GROUP_ROWS_MIN) & (counts >= BATCHES_MIN**2 * self.parts * changes)
         if not is_large.any():
             return
         # At this size, a batch spends as much on its reserve as on its share of the next reading of all rows.
-        size = isqrt(int((counts * changes)[is_large].max()))
+        sizes = np.sqrt(counts * changes)[is_large].astype(np.int64)
         if self.rows is None or self.rows.nbytes > BYTES_MAX:
             self.clear()
             self.pending = batch.take(np.zeros(0, int))
-        self.size = max(self.size, size)
+        self.sizes.update(zip(hashes[is_large].tolist(), sizes.tolist(), strict=True))
         self._replace(hashes[is_large], _marked(among(everything, hashes[is_large]), is_known=True))
 
     def _replace(self, hashes: Any, candidates: Arrow) -> Arrow:
-        """Select the reserves of these groups from the `candidates`, and return them."""
-        selected = self.select(with_column(candidates, RESERVE_SIZE, np.full(len(candidates), self.size)))
+        """Select the reserves of these groups from the `candidates`, and return them. The `hashes` are sorted."""
+        sizes = np.array([self.sizes[group] for group in hashes.tolist()], np.int64)
+        places = hashes.searchsorted(candidates[HASH].to_numpy())
+        selected = self.select(with_column(candidates, RESERVE_SIZE, sizes[places]))
         self.rows = selected if self.rows is None else combined([among(self.rows, hashes, invert=True), selected])
         self.pending = among(self.pending, hashes, invert=True)
         self.hashes = distinct_hashes(self.rows)

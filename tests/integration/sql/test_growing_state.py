@@ -12,6 +12,7 @@ from rainband import Refused
 from rainband.sql.planning import aggregates
 from rainband.sql.running.hold import HoldOperator
 from rainband.sql.running.keep import KeepOperator, SummaryOperator
+from rainband.sql.running.reserves import Reserves
 from rainband.sql.running.sessions import HoldSessions, SessionOperator
 from rainband.sql.running.store import Store
 
@@ -154,6 +155,42 @@ def test_a_large_group_is_read_once_for_many_lost_extremes(tmp_path, cluster, mo
     cluster.advance(2)
     assert logged() == bag([(200, 5199)] if "min" in query else [(200,), (201,), (202,)])
     assert len([count for count in reads if count >= 5000]) == 1
+
+
+def watch_reserves(monkeypatch):
+    """A list that gets the rows of each reserve that is selected."""
+    selected, replace = [], Reserves._replace
+
+    def watching(*arguments):
+        selected.append(replace(*arguments))
+        return selected[-1]
+
+    monkeypatch.setattr(Reserves, "_replace", watching)
+    return selected
+
+
+def test_a_small_group_has_a_small_reserve_beside_a_large_one(tmp_path, cluster, monkeypatch):
+    monkeypatch.setattr("rainband.sql.running.reserves.GROUP_ROWS_MIN", 100)
+    rows = [{"id": n, "k": "small" if n < 400 else "large", "v": n} for n in range(4000)]
+    cluster.submit(topology_of(keyed(tmp_path, rows) + "SELECT k, min(v) FROM a GROUP BY k"))
+    cluster.advance(2)
+    selected = watch_reserves(monkeypatch)
+    append(tmp_path / "a.jsonl", [{"id": n, "op": "delete"} for n in (0, *range(400, 500))])
+    cluster.advance(3)
+    assert logged() == bag([("small", 1), ("large", 500)])
+    sizes = Counter([key for reserve in selected for key in reserve["k"].to_pylist()])
+    assert sizes == {"small": 20, "large": 608}  # the square root of rows times changes
+
+
+@pytest.mark.parametrize(("extremes", "has_reserve"), [("min(v)", True), ("min(v), max(v), min(id), max(id)", False)])
+def test_a_reserve_for_more_extremes_must_last_longer(tmp_path, cluster, monkeypatch, extremes, has_reserve):
+    cluster.submit(topology_of(keyed(tmp_path, [{"id": n, "v": n} for n in range(3000)]) + f"SELECT {extremes} FROM a"))
+    cluster.advance(2)
+    selected = watch_reserves(monkeypatch)
+    append(tmp_path / "a.jsonl", [{"id": n, "op": "delete"} for n in range(100)])
+    cluster.advance(3)
+    assert logged() == bag([(100,)] if has_reserve else [(100, 2999, 100, 2999)])
+    assert bool(selected) == has_reserve
 
 
 def test_a_failed_call_leaves_no_trace_in_a_reserve(tmp_path, cluster, low_limits, monkeypatch):
