@@ -81,7 +81,7 @@ class _Outliner:
 
     def _add_step(self, name: str, kind: str, query: Node) -> None:
         inputs = []
-        for node in query.walk(prune=lambda node: VIEW in node.meta):
+        for node in query.walk(prune=lambda node: node is not query and _is_query_of_view(node)):
             if VIEW in node.meta:
                 inputs.append(node.meta[VIEW])
                 if node.meta[VIEW] not in self.inputs:
@@ -152,6 +152,11 @@ class _Outliner:
         inputs = tuple(map(unescaped, self.inputs[name]))
         changes = self.changes.get(name, {})
         return OutlineStep(unescaped(name), self.kinds[name], inputs, components, counted_at, tuple(others), **changes)
+
+
+def _is_query_of_view(node: Node) -> bool:
+    """A view that comes first in brackets also has the joins that follow it, and these are not its own."""
+    return node.arg_key == "this" and node.parent is not None and VIEW in node.parent.meta
 
 
 def _changes_of(output: Output, table: Table) -> dict[str, Any]:

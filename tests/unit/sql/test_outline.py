@@ -89,6 +89,13 @@ def test_each_component_has_a_name_of_the_user_and_each_step_that_flows_has_a_ra
         assert step.counted_at in ([""] if step.kind == "static" else step.components)
 
 
+def test_a_view_that_begins_a_join_in_parentheses_does_not_hide_the_other_table():
+    text = f"""{CHANGES.format("a")} {CHANGES.format("b")} {CHANGES.format("c")} CREATE VIEW v AS FROM b WHERE id > 0;
+        SELECT a.id, c.name FROM a LEFT JOIN (v JOIN c ON v.id = c.id) ON a.id = v.id"""
+    inputs = {step.name: set(step.inputs) for step in Query(text).topology().plan.outline.steps}
+    assert (inputs["result"], inputs["v"]) == ({"a", "v", "c"}, {"b"})
+
+
 def test_tables_that_change_are_counted_where_they_are_read_and_written():
     steps = Query(OTHERS["changes"]).topology().plan.outline.steps
     assert {step.name: step.counted_at for step in steps} == {"a": "a", "v": "x-aggregate-input", "x": "x"}
