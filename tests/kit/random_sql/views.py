@@ -198,7 +198,7 @@ class Views(Expressions):
     def over(self, source):
         values = self.sample(source.columns)
         partition = self._partition(source)
-        loose = f"{partition} {self.order(source.columns)}"
+        loose = f"{partition} {self.order(values)}"  # other columns would tell apart the rows that tie in `exact`
         exact = f"{partition} {self.order(source.columns, tie_breakers=values)}"
         value = self.value(values)
         number = self.value(values, NUMBERS)
