@@ -4,9 +4,10 @@ positions, USING and ALL are written out. DuckDB has checked the query before, s
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from typing import NamedTuple
 
 import duckdb
 from sqlglot import exp
@@ -18,6 +19,13 @@ from rainband.sql.syntax import NeedsAllRows, Node, at, column, columns_in, conj
 
 QUERIES = (exp.Select, exp.SetOperation)
 GROUPING_SETS = (exp.Rollup, exp.Cube, exp.GroupingSets, exp.Tuple)
+
+
+class Copies(NamedTuple):
+    """Later conditions that a join checks too. A pair for which one of the `filters` fails is left to the original."""
+
+    keys: Sequence[Node] = ()
+    filters: Sequence[Node] = ()
 
 
 @dataclass
@@ -35,6 +43,7 @@ class Item:
     on: list[Node] = field(default_factory=list)
     is_single: bool = False
     correlated: Correlated | None = None
+    copies: Copies = field(default_factory=Copies)
 
     @property
     def is_in_subquery(self) -> bool:
@@ -61,7 +70,8 @@ class Clauses:
         has_comma = False
         for join in select.args.get("joins") or ():
             if has_comma and join.side in ("RIGHT", "FULL"):  # which binds more tightly than the comma
-                raise NeedsAllRows(at(join, f"{join.side} JOIN after a comma needs finite input"), "Use CROSS JOIN")
+                fix = f"Put that join in parentheses: FROM a, (b {join.side} JOIN c ON ...)"
+                raise NeedsAllRows(at(join, f"{join.side} JOIN after a comma needs finite input"), fix)
             has_comma |= not any(map(join.args.get, ("on", "using", "kind", "method")))
             self._add(join.this, join)
         self.values = list(self._values())
@@ -191,7 +201,7 @@ class Clauses:
     def _keep_first(self, on: Node) -> None:
         """DISTINCT ON is the top 1 of each key."""
         if self.qualify:
-            raise NeedsAllRows(at(on, "DISTINCT ON cannot be combined with QUALIFY"), "Move one into a subquery")
+            raise NeedsAllRows(at(on, "DISTINCT ON cannot be combined with QUALIFY"), "Move QUALIFY into a subquery")
         keys = [self._result(key).copy() for key in on.expressions]
         order = exp.Order(expressions=[ordered.copy() for ordered in self.order]) if self.order else None
         number = exp.Window(this=exp.Anonymous(this="row_number"), partition_by=keys, order=order, over="OVER")

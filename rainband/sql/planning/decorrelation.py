@@ -196,7 +196,10 @@ class Decorrelation:
             select.append("joins", exp.Join(this=domain.copy(), kind="CROSS"))
         elif kept := next((join for join in joins if join.side in ("RIGHT", "FULL")), None):
             problem = f"the FROM of a subquery cannot have both a {kept.side} JOIN and outer columns"
-            raise NeedsAllRows(at(kept, problem), "Use the outer columns only in its WHERE")
+            fix = "Swap its sides, and write LEFT JOIN"
+            if kept.side == "FULL":
+                fix = "Write LEFT JOIN, and add the unmatched rows of the right side with UNION ALL and NOT EXISTS"
+            raise NeedsAllRows(at(kept, problem), fix)
         else:
             select.set("joins", [exp.Join(this=source.this, kind="CROSS"), *joins] if source else None)
             select.set("from_", exp.From(this=domain.copy()))

@@ -173,5 +173,5 @@ def _bare(query: Node) -> Node:
 def _check_joinable(query: Node, select: exp.Select, ends: bool) -> None:
     """Raises NeedsAllRows if this subquery in an expression is left to the end of the input."""
     if ends or query.find_ancestor(exp.Join, exp.Select) is not select:
-        fix = "Compute it in a view of the table that it belongs to, or put the condition into WHERE"
+        fix = "Compute it as a column, in a view of the table that it belongs to"
         raise NeedsAllRows(at(query, "a subquery in this ON needs finite input"), fix)

@@ -87,7 +87,7 @@ class Bound:
 def joined(left: Relation, right: Relation, item: Item, needed: set[str]) -> Relation:
     """The `needed` columns of the join. Without an equal key, all its rows are in one bucket. Raises QueryRefused."""
     if item.kind not in KEEPS_UNMATCHED:
-        fix = "Number the rows of each side with row_number() OVER (ORDER BY ...), and join by that"
+        fix = "Number the rows of each side with row_number() OVER (ORDER BY ...), and FULL JOIN by that"
         raise NeedsAllRows(at(item.node, f"{item.kind} JOIN of unbounded streams is not supported"), fix)
     sides, keys, conditions = _prepared([left.noting(item.on), right.noting(item.on)], item, needed)
     bound = _bound(sides, conditions)
@@ -95,7 +95,7 @@ def joined(left: Relation, right: Relation, item: Item, needed: set[str]) -> Rel
     if (left.ends and right.ends) or (bound and (bound.window or has_key)):
         return _within(bound, sides, keys, conditions, item, needed)
     if not keys[0] and not item.is_single:
-        if shared := [part for condition in item.on for part in _in_every_case(condition) if part not in item.on]:
+        if shared := [part for condition in item.on for part in in_every_case(condition) if part not in item.on]:
             return joined(left, right, replace(item, on=[*item.on, *shared]), needed)
         if bound:
             return _within(bound, sides, keys, conditions, item, needed)
@@ -134,7 +134,7 @@ def _within(
     return _checked(staged(holding, inputs, sides, times), risky, needed)
 
 
-def _in_every_case(condition: Node) -> list[Node]:
+def in_every_case(condition: Node) -> list[Node]:
     """The equalities that all parts of an OR have."""
     first, *others = map(conjuncts, condition.flatten()) if isinstance(condition, exp.Or) else [[]]
     return [part.copy() for part in first if isinstance(part, exp.EQ) and all(part in other for other in others)]
@@ -157,7 +157,7 @@ def _without_bound(
     for pair in [[part.this.name, part.expression.name] for part in conditions if _is_key(part, keys)]:
         for number in [number for number in (0, 1) if not keeps[number]]:  # NULL is no key, and would be a hot one
             sides[number] = sides[number].where([column(pair[number]).is_(exp.null()).not_()])
-    risky = [part for part in conditions if not _is_plain(part) and _takes_try(part)]
+    risky = [part for part in conditions if not _is_plain(part) and takes_try(part)]
     on = all_of([part for part in conditions if part not in risky])
     if risky:
         on += f" AND TRY(({all_of(risky)}) IS TRUE) IS {'TRUE' if kind in ONLY_LEFT else 'NOT FALSE'}"
@@ -228,7 +228,8 @@ def _is_plain(condition: Node) -> bool:
     return isinstance(condition, COMPARISONS) and all(isinstance(part, exp.Column) for part in parts)
 
 
-def _takes_try(condition: Node) -> bool:
+def takes_try(condition: Node) -> bool:
+    """Whether DuckDB allows TRY around it."""
     return not any(isinstance(part, exp.Select) or function_name(part) in VOLATILE for part in condition.walk())
 
 
@@ -252,7 +253,7 @@ def key_check(pairs: Relation, static: str, names: list[str], conditions: list[N
 
 def _may_fail(condition: Node) -> bool:
     """Whether it may, and TRY can be put around it."""
-    return _takes_try(condition) and bool(
+    return takes_try(condition) and bool(
         condition.find(exp.Anonymous, exp.Cast, exp.Mul, exp.Div, exp.IntDiv, exp.Mod)
     )
 

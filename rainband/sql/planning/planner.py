@@ -22,12 +22,14 @@ from rainband.sql.planning.catalog import Catalog, as_item, as_query
 from rainband.sql.planning.clauses import (
     QUERIES,
     Clauses,
+    Copies,
     Item,
     keys_in,
     own_parts,
 )
 from rainband.sql.planning.constants import inline_current_time
 from rainband.sql.planning.correlated import Correlations
+from rainband.sql.planning.cross_products import CrossProducts
 from rainband.sql.planning.decorrelation import repeats_or_ranks
 from rainband.sql.planning.expansion import window_of
 from rainband.sql.planning.flattening import Flattening
@@ -45,6 +47,7 @@ from rainband.sql.planning.ordering import (
 )
 from rainband.sql.planning.outer import Correlated
 from rainband.sql.planning.relations import Relation, Schedule, released, staged, union
+from rainband.sql.planning.static_joins import StaticJoin
 from rainband.sql.planning.subqueries import USE_JOIN, Subqueries, has_one_row_at_most, in_order_of_keys, where_in
 from rainband.sql.planning.times import Time
 from rainband.sql.planning.volatility import has_now
@@ -294,9 +297,11 @@ class Planner:
 
     def _from(self, clauses: Clauses, deferred: Window | None = None) -> Relation:
         """The joined items, the first one without its `deferred` window. Conditions of WHERE move into inner joins."""
-        first, *others = items = self._stream_first(clauses.items)
+        items = self._stream_first(clauses.items)
         if not all(self.catalog.ends(item.node) for item in items):
-            first, *others = in_order_of_keys(clauses, items, self.catalog.is_static)
+            items = in_order_of_keys(clauses, items, self.catalog.is_static)
+        first, *others = items
+        products = CrossProducts(self.catalog, items, [*clauses.where, *[part for item in items for part in item.on]])
         if deferred and (windowed := window_of(first.node)):
             rows = self._final(windowed[1])
         else:
@@ -306,18 +311,20 @@ class Planner:
             later = others[place + 1 :]
             if item.is_lateral and not item.correlated:
                 if self.catalog.tables_in(item.node):
-                    raise NeedsAllRows(
-                        at(item.node, "a join in parentheses cannot use outer columns"), "Use them in WHERE"
-                    )
+                    fix = "Write it as a subquery: LATERAL (SELECT ... FROM ... JOIN ...)"
+                    raise NeedsAllRows(at(item.node, "a join in parentheses cannot use outer columns"), fix)
                 rows = self._beside(rows, item, f"LATERAL ({as_query(item.node)})")
             elif item.correlated and self.catalog.is_in_memory(item.node):
                 query, names = self.catalog.with_statics(item.correlated.query), [*rows.columns, *item.names.values()]
                 rows = rows.keep(rows.columns, item.correlated.outer)
                 rows = self._beside(rows, item, f"LATERAL ({text(query)})").keep(names)
             elif not item.correlated and self._is_joined_in_place(rows, item):
+                item.copies = self._copy_conditions(rows, item, clauses, later)
                 rows = self._with_static(rows, item, [*item.on, *(clauses.where if item.kind == "INNER" else ())])
             else:
                 _take_conditions(item, clauses, rows, later)
+                products.note_checked(item.on if item.kind == "INNER" else ())
+                products.note_stored()
                 needed = clauses.needed | columns_in(*_used_by(later), *([deferred.time] if deferred else ()))
                 before = [one.node for one in (first, *others[:place])]
                 item.is_single = has_one_row_at_most(item.node) or all(map(has_one_row_at_most, before))
@@ -325,7 +332,19 @@ class Planner:
                     rows = self.correlations.joined(rows, item.correlated, item, needed)
                 else:
                     rows = self._joined(rows, item, needed)
-        return rows
+            products.note_join(item)
+            if rows.changes and self.catalog.tables_in(item.node) and self._is_joined_in_place(rows, item):
+                products.note_stored()
+        return replace(rows, warnings=rows.warnings.union(products.warnings.values()))
+
+    def _copy_conditions(self, rows: Relation, item: Item, clauses: Clauses, later: list[Item]) -> Copies:
+        """For a static item. If no step stores its pairs before WHERE, DuckDB moves the conditions by itself."""
+        is_stored = rows.changes or not all(self._is_joined_in_place(rows, other) for other in later)
+        if item.kind != "INNER" or not is_stored or not item.node.find(exp.Table):
+            return Copies()
+        types = self.binder.columns(as_query(item.node)).values()
+        join = StaticJoin(rows.columns, dict(zip(item.names.values(), types, strict=True)), item.on)
+        return join.copy(_later_conditions(clauses, later))
 
     def _join(self, rows: Relation, item: Item, needed: set[str]) -> Relation:
         """For an item that stands for a correlated subquery."""
@@ -378,7 +397,7 @@ class Planner:
             return self._beside(rows, item, source)
         name, names = self.catalog.static(item.node), list(item.names.values())
         pairs = _beside(rows, replace(item, kind="INNER", on=[one for one in item.on if not has_now(one)]), name)
-        if check := key_check(pairs, name, names, conditions):
+        if check := key_check(pairs, name, names, [*conditions, *item.copies.keys, *item.copies.filters]):
             self.statics[-1] = replace(self.statics[-1], check=check, may_fail=True)
         return self._beside(rows, item, name)
 
@@ -467,7 +486,7 @@ def _check_distinct_on(rows: Relation, clauses: Clauses) -> None:
     if not select.args.get("distinct") or clauses.is_distinct:
         return
     if _unnests_list(rows, clauses.values):
-        raise NeedsAllRows(at(select, "DISTINCT ON cannot be combined with UNNEST"), "Move one into a subquery")
+        raise NeedsAllRows(at(select, "DISTINCT ON cannot be combined with UNNEST"), "Move UNNEST into a subquery")
     if not rows.ends and not select.args.get("limit"):
         clauses.order = []  # it has chosen the row, and an endless result has no order
         select.set("order", None)
@@ -479,6 +498,17 @@ def _take_conditions(item: Item, clauses: Clauses, rows: Relation, later: list[I
         known = {*rows.columns, *item.names.values()}
         item.on += [part for part in clauses.where if columns_in(part) <= known]
         clauses.where = [part for part in clauses.where if part not in item.on]
+
+
+def _later_conditions(clauses: Clauses, later: list[Item]) -> list[Node]:
+    """Those that a row must meet to count, up to a join that would replace it with NULLs."""
+    conditions: list[Node] = []
+    for item in later:
+        if item.kind not in BY_BATCH:
+            return conditions
+        if item.kind == "INNER":
+            conditions += item.on
+    return [*conditions, *clauses.where]
 
 
 def _used_by(items: list[Item]) -> Iterator[Node]:
@@ -507,7 +537,10 @@ def _unnests_list(rows: Relation, values: list[Node]) -> bool:
 
 def _beside(rows: Relation, item: Item, source: str) -> Relation:
     """A join that needs no state."""
-    join = f"{item.kind} JOIN {source} AS __item({listed(item.names.values())}) ON {all_of(item.on)}"
+    on = all_of([*item.on, *item.copies.keys])
+    for condition in item.copies.filters:
+        on += f" AND TRY(({text(condition)}) IS TRUE) IS NOT FALSE"
+    join = f"{item.kind} JOIN {source} AS __item({listed(item.names.values())}) ON {on}"
     return rows.wrapped("SELECT * FROM", join, [*item.on, item.node])
 
 

@@ -111,6 +111,7 @@ class Relation:
     now: Now = field(default_factory=Now)
     changes: bool = False
     recipe: frozenset[str] = frozenset()
+    warnings: frozenset[str] = frozenset()  # about the steps that lead to these rows
 
     @classmethod
     def of(cls, binder: Binder, feed: Table | Stage | Revising | None, columns: Columns, ends: bool) -> Relation:
@@ -361,7 +362,8 @@ def revised(
 
 def _below(rows: Relation, above: Sequence[Relation]) -> Relation:
     recipe = frozenset[str]().union(*[other.recipe for other in above])
-    return replace(rows, now=Now.of_all([other.now for other in above]), recipe=recipe)
+    warnings = frozenset[str]().union(*[other.warnings for other in above])
+    return replace(rows, now=Now.of_all([other.now for other in above]), recipe=recipe, warnings=warnings)
 
 
 def _check_kept(columns: Columns) -> None:

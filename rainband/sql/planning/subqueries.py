@@ -20,6 +20,10 @@ from rainband.sql.planning.volatility import has_now
 from rainband.sql.syntax import NeedsAllRows, Node, at, column, columns_in, function_name, parse, text, unwrapped
 
 USE_JOIN = "Write it as a JOIN, SEMI JOIN or ANTI JOIN"
+ROWS_AS_EXISTS = (
+    "For IN, write EXISTS (SELECT 1 FROM ... WHERE x = a AND y = b). For NOT IN, write NOT EXISTS "
+    "(SELECT 1 FROM ... WHERE (x = a AND y = b) IS NOT FALSE)"
+)
 OPPOSITES: dict[type, type] = {exp.EQ: exp.NEQ, exp.LT: exp.GTE, exp.GT: exp.LTE}
 OPPOSITES |= {other: one for one, other in OPPOSITES.items()}
 CORRELATED = "__correlated"
@@ -52,7 +56,7 @@ class Use(NamedTuple):
             is_all = isinstance(test, exp.All)
             return cls(whole, OPPOSITES[type(whole)] if is_all else type(whole), is_all)
         if isinstance(test, exp.Any | exp.All):
-            fix = "Write EXISTS (SELECT ... WHERE ...)"
+            fix = "Write EXISTS (... WHERE test) for ANY, or NOT EXISTS (... WHERE (test) IS NOT TRUE) for ALL"
             raise NeedsAllRows(at(query, "this form of subquery needs finite input"), fix)
         return cls(outer)
 
@@ -100,7 +104,7 @@ class Subqueries:
         rows = _named(query if query.args.get("order") else use.as_needed(query))
         if use.compare and len(self.binder.columns(text(query))) > 1:
             problem = "several columns of an unbounded stream cannot be compared here"
-            raise NeedsAllRows(at(query, problem), "Write WHERE (a, b) [NOT] IN (SELECT ...), with no OR around it")
+            raise NeedsAllRows(at(query, problem), ROWS_AS_EXISTS)
         if use.compare:
             use.replace(self._any(use.node.this, use.compare, rows))
         elif use.is_test:

@@ -104,7 +104,9 @@ class Window:
         problem = f"{label(self.time)} has no watermark, so a window over this unbounded stream would never close"
         fix = f"Use {' or '.join(known)}" if known else ""
         if not known and any(isinstance(branch.feed, Revising) for branch in rows.branches):
-            fix = "A join keeps the watermark only with a time bound or ASOF. Or GROUP BY time_bucket(size, time)"
+            # By default, DuckDB's buckets count from the year 2000, so weeks would begin on another day.
+            buckets = "time_bucket(size, time, TIMESTAMP '1970-01-01')"
+            fix = f"A join keeps the watermark only with a time bound or ASOF. Or GROUP BY {buckets}"
         if rows.now.is_in(self.time):
             fix = "Add the column arrived AS now() to the table, with WATERMARK FOR arrived AS arrived"
         if isinstance(local := unwrapped(self.time), exp.AtTimeZone) and rows.time_of(local.this):
@@ -154,7 +156,9 @@ def lengths_of(call: Node, binder: Binder) -> tuple[int, int, int, str]:
         problem = f"the size of this HOP, {seconds(size)}, is not a multiple of its step, {seconds(step)}"
         raise QueryRefused(at(call.expressions[3], problem), _for_uneven_hop(step, size, offset % step, zone))
     if zone and (step % HOUR or offset % HOUR):
-        fix = "Omit the time zone: shorter windows begin at the same moments in every zone"
+        fix = "Omit the time zone: such windows begin at the same moments in every zone"
+        if (HOUR // 4) % step:  # zones differ by multiples of a quarter of an hour
+            fix = "Omit the time zone, and subtract its distance from UTC from the offset. That ignores summer time"
         raise QueryRefused(at(call.expressions[-1], "windows in a time zone must be made of whole hours"), fix)
     return step, size, offset % step, zone
 

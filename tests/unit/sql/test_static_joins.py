@@ -1,0 +1,157 @@
+"""A join with a static table or a lookup stores only its matches, or else a warning says how to write it."""
+
+import sqlite3
+from collections import Counter
+from contextlib import closing
+
+import pytest
+
+from kit.changes import keyed, logged
+from kit.queries import append, bag, cluster_to_kill_in, in_duckdb, outcome, table, topology_of
+from rainband.sql import Query
+from rainband.sql.planning.clauses import Copies
+from rainband.sql.planning.planner import Planner
+from rainband.sql.running.store import Store
+
+ROWS = [{"id": n, "k": f"K{n % 20}", "v": n % 20} for n in range(40)]
+STATIC_ROWS = [{"id": n, "k": f"k{n}", "v": n % 2} for n in range(20)]
+# `a` updates, `s` appends, `d` and `e` are static, and `c` is looked up.
+MATCHES_ONLY = [
+    "a, d WHERE a.v = d.id",
+    "d, a WHERE (d.id) = (a.v) AND d.v = 1",
+    "a CROSS JOIN d WHERE a.v IS NOT DISTINCT FROM d.id",
+    "a, d WHERE lower(a.k) = d.k",
+    "a, d WHERE a.v + 1 = d.id - 2",
+    "a, d WHERE (a.v, 1) = (d.id, d.v)",
+    "a, d WHERE a.v - d.id = 0",
+    "a, d WHERE a.v BETWEEN d.id AND d.id",
+    "a, d WHERE (a.v = d.id AND d.v = 0) OR (a.v = d.id AND a.id > 30)",
+    "a JOIN d ON a.v % 2 = d.v WHERE a.v = d.id",
+    "d JOIN e ON d.id = e.id JOIN a ON a.v = d.id",
+    "a, d LEFT JOIN e ON d.v = e.id WHERE a.v = d.id",
+    "s AS a, d LEFT JOIN a AS b ON b.id = d.id WHERE a.v = d.id",
+    "s AS a CROSS JOIN d JOIN a AS b ON b.id = a.id AND a.v = d.id",
+    "a, c AS d WHERE a.v = d.id",
+    "a, c AS d WHERE d.k = lower(a.k)",
+]
+
+
+def declare(folder, rows=ROWS):
+    script = keyed(folder, rows) + table(folder, "s", rows, delay_s=None, follow=True)
+    script += "".join(table(folder, name, STATIC_ROWS, delay_s=None) for name in "de")
+    append(folder / "c.jsonl", STATIC_ROWS)
+    with closing(sqlite3.connect(folder / "c.db")) as database, database:
+        database.execute("CREATE TABLE c (id BIGINT, k TEXT)")
+        database.executemany("INSERT INTO c VALUES (:id, :k)", STATIC_ROWS)
+    options = f"connector = 'sqlite', url = 'sqlite:///{folder}/c.db', cache_s = 60"
+    return f"{script} CREATE TABLE c (id BIGINT, k TEXT) WITH ({options});"
+
+
+def count_stored_rows(monkeypatch):
+    """A counter that gets the number of rows that were added to each store."""
+    counts, add = Counter(), Store.add
+
+    def counting(store, rows):
+        counts[id(store)] += len(rows)
+        add(store, rows)
+
+    monkeypatch.setattr(Store, "add", counting)
+    return counts
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("source", MATCHES_ONLY)
+def test_only_matches_are_stored(tmp_path, monkeypatch, source):
+    query = f"SELECT a.id, d.id FROM {source}"
+    script = declare(tmp_path) + query
+    counts = count_stored_rows(monkeypatch)
+    with cluster_to_kill_in() as cluster:
+        cluster.submit(topology_of(script))
+        cluster.advance(3)
+    assert logged() == bag(in_duckdb(tmp_path, query))
+    assert max(counts.values()) == len(ROWS)
+    assert Query(script).warnings == ()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "source",
+    [
+        "a LEFT JOIN d ON a.id = d.id WHERE a.v IS DISTINCT FROM d.id",
+        "a CROSS JOIN d FULL JOIN s ON s.id = a.id AND d.id = 3 WHERE a.v IS NOT DISTINCT FROM d.id",
+    ],
+)
+def test_a_condition_does_not_pass_an_outer_join(tmp_path, source):
+    query = f"SELECT a.id, d.id FROM {source}"
+    with cluster_to_kill_in() as cluster:
+        cluster.submit(topology_of(declare(tmp_path) + query))
+        cluster.advance(3)
+    assert logged() == bag(in_duckdb(tmp_path, query))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("source", "failing"),
+    [
+        ("a, d WHERE a.v = d.id AND CAST(a.k AS INT) = d.id", 0),
+        ("a JOIN d ON a.v <= d.id WHERE CAST(a.k AS INT) = d.id", 0),
+        ("a, d WHERE a.v < 20 AND CAST(a.k AS INT) = d.id", 0),
+        ("a, d WHERE CAST(a.k AS INT) = d.id", 1),
+        ("a, d WHERE a.id = d.id AND CAST(a.k AS INT) = d.id", 1),
+    ],
+)
+def test_a_copy_fails_only_for_rows_that_reach_the_original(tmp_path, source, failing):
+    script = declare(tmp_path, [{"id": 1, "k": "1", "v": 1}, {"id": 2, "k": "open", "v": 99}])
+    with cluster_to_kill_in() as cluster:
+        running = cluster.submit(topology_of(f"{script} SELECT a.id, d.id FROM {source}"))
+        cluster.advance(5)
+        assert (logged(), len(outcome(running).dead)) == (bag([(1, 1)]), failing)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("source", [MATCHES_ONLY[number] for number in (0, 3, 10, 12, 14)])
+def test_state_with_all_pairs_continues(tmp_path, monkeypatch, source):
+    query = f"SELECT d.k, sum(a.id) FROM {source} GROUP BY ALL"
+    script = declare(tmp_path) + query
+    with monkeypatch.context() as patch:  # as releases before 0.16.0 have planned it
+        patch.setattr(Planner, "_copy_conditions", lambda *arguments: Copies())
+        earlier = topology_of(script)
+    with cluster_to_kill_in() as cluster:
+        cluster.submit(earlier)
+        cluster.advance(3)
+        cluster.submit(topology_of(script), replace=True)
+        append(tmp_path / "a.jsonl", [{"id": n, "op": "delete"} for n in range(25)])
+        cluster.advance(4)
+    (tmp_path / "a.jsonl").unlink()
+    append(tmp_path / "a.jsonl", ROWS[25:])
+    assert logged() == bag(in_duckdb(tmp_path, query))
+
+
+@pytest.mark.parametrize(
+    ("source", "warning"),
+    [
+        ("a, d x, e WHERE a.v = e.id AND x.v = e.v", "a and d AS x. Join d AS x after e, with ON x.v = e.v"),
+        ("d JOIN e ON d.v = e.v JOIN a ON a.v = e.id", "a and d. Join d after e, with ON d.v = e.v"),
+        ("s CROSS JOIN d JOIN a ON a.id = s.id WHERE a.v = d.id", "s and d. Join d after a, with ON a.v = d.id"),
+        ("a CROSS JOIN d FULL JOIN s ON s.id = a.id WHERE a.v = d.id", "a and d. Join d after a, with ON a.v = d.id"),
+        ("(SELECT a.v, d.id FROM a, d) WHERE v = id", "a and d. Unless it needs them all, join them with an ON that"),
+    ],
+)
+def test_a_stored_cross_product_gets_a_warning(tmp_path, source, warning):
+    (given,) = Query(f"{declare(tmp_path)} SELECT count(*) FROM {source}").warnings
+    assert given.startswith(f"the query stores every pair of rows from {warning}")
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        "s, d, e WHERE s.v = e.id AND d.v = e.v",
+        "s, d, e LEFT JOIN a ON a.id = e.id WHERE s.v = e.id AND d.v = e.v",
+        "a JOIN e ON a.v = e.id JOIN d ON d.v = e.v",
+        "a, (SELECT max(v) FROM d), range(3)",
+        "a, unnest(a.tags) AS u(tag), d WHERE tag = d.k",
+        "a SEMI JOIN d ON d.v = 1",
+    ],
+)
+def test_other_joins_get_no_warning(tmp_path, source):
+    assert Query(f"{declare(tmp_path)} SELECT count(*) FROM {source}").warnings == ()
