@@ -7,29 +7,41 @@ from __future__ import annotations
 
 import os
 from collections import defaultdict
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from functools import cache
+from math import inf
+from typing import NamedTuple
 
 from rainband.sources.files.finding import Entry, LocalFiles
 from rainband.sources.files.tracking import Tracked, Tracker, family_of, original_of, path_of
 
-LINGER_S = 60.0  # after a link is removed, because it may be replaced, and its writer may have last lines
+LINGER_S = 60.0  # before a target is left, because its writer may have last lines, and a removed link may return
 EARLIER_FILES_MAX = 50  # of each link, because one that moves on every hour would collect them without end
 
 
-class Links:
-    """Resolves the links among local `files`. It looks at a file again only when that has changed."""
+class Move(NamedTuple):
+    """The link that is listed as `entry` had the target `source` before."""
 
-    def __init__(self, files: LocalFiles) -> None:
+    entry: Entry
+    source: str
+
+
+class Links:
+    """Resolves the links among local `files`, whose targets are logs. It looks at a file again only if that changes."""
+
+    def __init__(self, files: LocalFiles, tracker: Tracker, is_own: Callable[[str], bool]) -> None:
         self.files = files
+        self.tracker = tracker
+        self.is_own = is_own
         self.resolved: dict[Entry, Entry] = {}
         self.removed_at: dict[str, float] = {}  # by link
-        self.targets: dict[str, str] = {}  # by link, at the last call of `find_moved`
+        self.targets: dict[str, str] = {}  # by link, when it was last listed
+        self.moves: dict[str, Move] = {}  # by link, in the last listing
 
-    def release_old_files(self, tracker: Tracker, now: float) -> None:
+    def release_old_files(self, now: float) -> None:
         """End each link's oldest files, and all those of a link that was removed a while ago, once they are read."""
         by_link = defaultdict(list)
-        for file in tracker.files.values():
+        for file in self.tracker.files.values():
             if file.entry is not None and file.entry.link and not file.is_gone:
                 by_link[file.entry.link].append(file)
         self.removed_at = {link: self.removed_at.get(link, now) for link in by_link if not is_link(self.files, link)}
@@ -39,18 +51,10 @@ class Links:
             files.sort(key=lambda file: file.position.changed_at)
             is_removed = now - self.removed_at.get(link, now) >= LINGER_S
             for file in files if is_removed else files[:-EARLIER_FILES_MAX]:
-                tracker.release(file)
+                self.tracker.release(file)
 
-    def find_moved(self, matching: list[Entry]) -> list[str]:
-        """Return the links among the resolved entries whose targets have changed since the last call."""
-        before = self.targets
-        self.targets = {entry.path: entry.target for entry in matching if entry.target}
-        return [link for link, target in self.targets.items() if before.get(link, target) != target]
-
-    def extend(
-        self, matching: list[Entry], beside: list[Entry], known: Iterable[Tracked], is_own: Callable[[str], bool]
-    ) -> tuple[list[Entry], list[Entry]]:
-        """Return both lists with their targets. `beside` gains the files around those and the targets of `known` files.
+    def extend(self, matching: list[Entry], beside: list[Entry]) -> tuple[list[Entry], list[Entry]]:
+        """Return both lists with their targets. `beside` gains the files around those and the earlier targets.
 
         Raises FileNotFoundError if a link changes meanwhile.
         """
@@ -59,9 +63,10 @@ class Links:
         self.resolved = {entry: before.get(entry) or self._resolve(entry, real_folder) for entry in matching + beside}
         matching = [self.resolved[entry] for entry in matching]
         beside = [self.resolved[entry] for entry in beside]
-        linked = [file for file in known if file.position.target and not file.is_gone]
+        linked = self._list_linked()
+        self._note_moves(matching, linked)
         links = {file.position.target: path_of(file.name) for file in linked}
-        links |= {entry.target: entry.path for entry in matching if entry.target and is_own(entry.path)}
+        links |= {entry.target: entry.path for entry in matching if entry.target and self.is_own(entry.path)}
         if not links:
             return matching, beside
 
@@ -74,6 +79,18 @@ class Links:
         # A target that is reached only through a linked folder has its rotated files in `beside` already.
         elsewhere = {target: link for target, link in links.items() if target != _in_real_folder(link, real_folder)}
         return matching, beside + self._around(elsewhere, listed)
+
+    def _list_linked(self) -> list[Tracked]:
+        return [file for file in self.tracker.files.values() if file.position.target and not file.is_gone]
+
+    def _note_moves(self, matching: list[Entry], linked: list[Tracked]) -> None:
+        before = self.targets
+        links = [entry for entry in matching if entry.target]
+        moved = [link for link in links if before.get(link.path, link.target) != link.target]
+        self.moves = {link.path: Move(link, before[link.path]) for link in moved}
+        # A link dangles while its target is rotated.
+        self.targets = {link: before[link] for link in before.keys() & {path_of(file.name) for file in linked}}
+        self.targets |= {link.path: link.target for link in links}
 
     def _resolve(self, entry: Entry, real_folder: Callable[[str], str]) -> Entry:
         target = _in_real_folder(entry.path, real_folder)
@@ -98,6 +115,90 @@ class Links:
                 target = by_original.get(original_of(entry.path)) or by_family[family_of(entry.path)]
             entries.append(entry._replace(target=target, link=links[target]))
         return entries
+
+
+class VersionLinks(Links):
+    """Links whose targets replace each other, so that the current one must be the last to be read from its start."""
+
+    def __init__(self, files: LocalFiles, tracker: Tracker, is_own: Callable[[str], bool]) -> None:
+        super().__init__(files, tracker, is_own)
+        self.left_at: dict[str, float] = {}  # by earlier target
+
+    def release_old_files(self, now: float) -> None:
+        """Also end the files of each target that was left a while ago, or an edit there would become the latest."""
+        super().release_old_files(now)
+        target_of = cache(lambda link: os.path.realpath(os.path.join(self.files.folder, link)))  # even if it dangles
+        by_target = defaultdict(list)
+        for file in self._list_linked():
+            if file.entry is not None and file.entry.link and file.position.target != target_of(file.entry.link):
+                by_target[file.position.target].append(file)
+        self.left_at = {target: self.left_at.get(target, now) for target in by_target}
+        for target, files in by_target.items():
+            if now - self.left_at[target] >= LINGER_S and all(map(_is_read, files)):
+                for file in files:
+                    self.tracker.release(file)
+
+    def extend(self, matching: list[Entry], beside: list[Entry]) -> tuple[list[Entry], list[Entry]]:
+        """Also end the partition of a target that a link has returned to, and leave out the unused versions."""
+        resumed = [file for file in self.tracker.files.values() if file.entry is None and not file.is_gone]
+        oldest_first = sorted(resumed, key=lambda file: (len(file.name), file.name))
+        self.targets |= {path_of(file.name): file.position.target for file in oldest_first if file.position.target}
+        matching, beside = super().extend(matching, beside)
+        for file in resumed:
+            if not file.position.target:  # 0.15.0 stored none, so the link may have moved
+                file.is_earlier_version = is_link(self.files, file.path)
+        unused = self._find_unused_versions(beside)
+        if self.moves:
+            skipped = self._find_skipped(unused) if resumed else set()
+            unused -= skipped
+            self._supersede(restarted={entry.link for entry in skipped})
+        return matching, [_with_own_target(entry) for entry in beside if entry not in unused]
+
+    def _find_unused_versions(self, beside: list[Entry]) -> set[Entry]:
+        """Return the files that are numbered like a target, but are neither being read, nor compressed from one."""
+        files = [file for file in self.tracker.files.values() if not file.is_gone]
+        inodes = {file.position.inode for file in files}
+        targets = {file.position.target for file in files}
+        return {
+            entry
+            for entry in beside
+            if _is_numbered_like_target(entry)
+            and entry.inode not in inodes
+            and os.path.splitext(entry.path)[0] not in targets
+        }
+
+    def _find_skipped(self, unused: set[Entry]) -> set[Entry]:
+        """Return the versions that a link may have had during a stop, between its last target and its current one."""
+        skipped = set()
+        for entry in unused:
+            move = self.moves.get(entry.link)
+            if move and self.tracker.since.get(entry.link, inf) < entry.changed_at <= move.entry.changed_at:
+                skipped.add(entry)
+        return skipped
+
+    def _supersede(self, restarted: set[str]) -> None:
+        """Have each new target read from its start. A copy of the last one is continued, unless it is `restarted`."""
+        for file in self._list_linked():
+            link = path_of(file.name)
+            if (move := self.moves.get(link)) is None:
+                continue
+            file.is_earlier_version = True
+            if file.position.target == move.source and link not in restarted:
+                continue
+            file.not_in = move.entry
+            if (file.position.target, file.position.inode) == (move.entry.target, move.entry.inode):
+                self.tracker.release(file)
+
+
+def _with_own_target(entry: Entry) -> Entry:
+    """Make a numbered version an earlier target, which is left in time, and not a rotation of the current one."""
+    return entry._replace(target=entry.path) if _is_numbered_like_target(entry) else entry
+
+
+def _is_numbered_like_target(entry: Entry) -> bool:
+    """Whether it is rules.txt.3 beside the target rules.txt.2, and so another version rather than a rotation."""
+    original = original_of(entry.path)
+    return bool(entry.link and original) and entry.path != entry.target and original != entry.target
 
 
 def is_link(files: LocalFiles, path: str) -> bool:

@@ -65,7 +65,7 @@ class Position(NamedTuple):
 @dataclass
 class Tracked:
     """`entry` is where it was last seen, `is_gone` says that it is nowhere now, and `not_in` is a file that only
-    begins like it. `was_replaced`: another file has its path."""
+    begins like it. `was_replaced`: another file has its path. `is_earlier_version`: it may vanish without a loss."""
 
     name: str
     position: Position
@@ -73,6 +73,7 @@ class Tracked:
     not_in: Entry | None = None
     is_gone: bool = False
     was_replaced: bool = False
+    is_earlier_version: bool = False
 
     @property
     def path(self) -> str:
@@ -142,7 +143,7 @@ class Tracker:
         resumed = [file for file in known if file.entry is None]
         self._find([file for file in known if file.position.head_size], listing)
         self._find([file for file in known if not file.position.head_size], listing)  # anything fits these
-        missed = [entry for entry in beside if entry.changed_at > self.since.get(_rotated_from(entry), inf)]
+        missed = [entry for entry in beside if entry.changed_at > self.since.get(_came_from(entry), inf)]
         current = _newest_by_path(resumed)
         dated = _find_dated_rotations(current, beside, listing)
         new = [entry for entry in [*in_order(dated), *missed, *matching] if entry.path in listing.free]
@@ -209,6 +210,11 @@ def original_of(path: str) -> str:
 def _rotated_from(entry: Entry) -> str:
     """The followed path that a file was rotated away from, or ""."""
     return _followed_path(entry, original_of(entry.path))
+
+
+def _came_from(entry: Entry) -> str:
+    """The same, but also for an earlier target of a link, where a new log may have begun before the link moved."""
+    return entry.link if entry.link and entry.path == entry.target else _rotated_from(entry)
 
 
 def _dated_from(entry: Entry) -> str:
@@ -286,5 +292,7 @@ def _by_original(entries: list[Entry]) -> defaultdict[str, list[Entry]]:
 
 def _is_copy(entry: Entry, kin: defaultdict[str, list[Entry]], head_of: Callable[[Entry], bytes]) -> bool:
     """Whether a rotation is copying or compressing a known file into this one."""
-    original = _rotated_from(entry) or os.path.splitext(entry.path)[0]
+    original = _came_from(entry) or os.path.splitext(entry.path)[0]
+    if entry.target and original == entry.path:  # a link without a suffix, whose earlier targets are not its originals
+        return False
     return any(head_of(other).startswith(head_of(entry)) for other in kin[original])

@@ -1,0 +1,56 @@
+"""Decides how a spout follows its files: as logs, or as the versions of a value.
+
+The files alone cannot tell. A link that returns to a log must continue it, and one that returns to rules or a table
+must make them the latest again. So the consumers decide, and they decide only this:
+
+    Rotations are always followed. If a spout feeds only side inputs or broadcasts, an earlier target of a link is left
+    after a minute, and is read again if the link returns. A file that is read again then needs no notice.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+
+from rainband import TopologyContext
+from rainband.sources.files.finding import Entry, Files, LocalFiles
+from rainband.sources.files.links import Links, VersionLinks
+from rainband.sources.files.rereads import Rereads
+from rainband.sources.files.tracking import Tracker, Turnover, family_of
+from rainband.sources.files.versions import READ_AS_LOG, feeds_only_latest_values, feeds_shared_value
+
+
+class Following:
+    """Adds rotated files and earlier targets to each listing for `tracker`. The task reads what `is_own`."""
+
+    def __init__(self, files: Files, tracker: Tracker, task: TopologyContext, is_own: Callable[[str], bool]) -> None:
+        self.tracker = tracker
+        self.task = task
+        reads_versions = feeds_only_latest_values(task)
+        self.rereads = None if reads_versions else Rereads(task.report_notice)
+        self.reports_moves = not reads_versions and feeds_shared_value(task)
+        links_class = VersionLinks if reads_versions else Links
+        self.links = links_class(files, tracker, is_own) if isinstance(files, LocalFiles) else None
+
+    def extend(self, matching: list[Entry], now: float) -> tuple[list[Entry], list[Entry]]:
+        """Return the `matching` files with their targets, and the files beside them. Raises FileNotFoundError."""
+        if self.links is None:
+            return matching, []
+        self.links.release_old_files(now)
+        matching, beside = self.links.extend(matching, self._list_beside(self.links.files, matching))
+        if self.reports_moves and self.links.moves:
+            self.task.report_notice(READ_AS_LOG.format(path=min(self.links.moves)))
+        return matching, beside
+
+    def report_rereads(self, turnover: Turnover, find_moved_away: Callable[[], set[str]], now: float) -> None:
+        """`find_moved_away` returns the vanished partitions whose files were rotated out of sight."""
+        if self.rereads is not None and (turnover.vanished or turnover.begun):
+            moved_away = find_moved_away() if turnover.vanished else set()
+            vanished = [file.path for file in turnover.vanished if file.name not in moved_away]
+            self.rereads.note_listing(vanished, [entry.path for entry in turnover.begun], now)
+
+    def _list_beside(self, files: LocalFiles, matching: list[Entry]) -> list[Entry]:
+        families = {family_of(file.path) for file in self.tracker.files.values()}
+        folders = set(map(os.path.dirname, families))
+        paths = {entry.path for entry in matching}
+        return files.beside(folders, lambda path: path not in paths and family_of(path) in families)
