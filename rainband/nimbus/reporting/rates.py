@@ -45,6 +45,7 @@ class Rates:
             "components": components,
             "window_s": max((recent.seconds for _, recent in self.workers), default=0.0),
             "emitted_per_s": sum(rate(count.tracked, seconds) for count, seconds in roots),
+            "untracked_per_s": sum(rate(count.untracked, seconds) for count, seconds in roots),
             "acked_per_s": sum(rate(count.acked, seconds) for count, seconds in roots),
             "executed_per_s": sum(c.executed_per_s for c in components.values() if c.kind != "spout"),
             "latency": latency_of(buckets),

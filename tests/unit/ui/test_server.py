@@ -10,10 +10,12 @@ from typing import Any
 
 import pytest
 
+from kit.parts import Numbers
 from rainband import Bolt, LocalCluster, Spout, Tuple
 from rainband.clock import VirtualClock
 from rainband.config.settings import Config
 from rainband.errors import NotAllowed, Refused
+from rainband.metrics.history import totals
 from rainband.sources import IterableSpout
 from rainband.topology.builder import TopologyBuilder
 from rainband.ui.access import Role
@@ -63,6 +65,19 @@ def test_every_topology_is_listed_with_what_limits_it(page: PageServer) -> None:
     assert status == 200
     assert [row["name"] for row in found["topologies"]] == ["words"]
     assert found["topologies"][0]["diagnosis"]["cause"]
+
+
+@pytest.mark.slow
+def test_untracked_rows_are_counted_beside_the_emitted_ones(tmp_path: Path) -> None:
+    builder = TopologyBuilder("mixed")
+    builder.set_spout("tracked", Numbers(3))
+    builder.set_spout("untracked", Numbers(5, tracked=False), parallelism=2)
+    builder.set_bolt("count", Count()).shuffle_grouping("tracked").shuffle_grouping("untracked")
+    with LocalCluster() as cluster, PageServer(cluster, Config({"ui.port": 0}), tmp_path) as server:
+        statistics = cluster.submit(builder.create_topology()).wait_until(lambda now: now.drained, timeout_s=30)
+        (listed,) = ask(server, "/api/topologies")[1]["topologies"]
+    assert (listed["emitted"], listed["acked"], listed["untracked"]) == (3, 3, 5)
+    assert totals(statistics, at=0.0).untracked == 5
 
 
 def test_a_topology_has_its_graph_and_also_the_fields_that_are_zero(page: PageServer) -> None:

@@ -436,6 +436,15 @@ def test_rates_and_shares_of_the_time_are_those_of_the_last_seconds() -> None:
     assert (found.edges[0].tuples_per_s, found.edges[0].blocked) == (100.0, 0.25)
 
 
+def test_untracked_rows_have_a_rate_of_their_own() -> None:
+    tally = WorkerReports()
+    for second in range(21):
+        lines = TaskCount(5, "lines", emitted=30 * second, tracked=10 * second, untracked=20 * second)
+        tally.hear(ONE, beat(ID, 6700, 1, lines, uptime_s=float(second)))
+    found = total(tally, entry(ONE))
+    assert (found.emitted_per_s, found.untracked_per_s, found.untracked) == (10.0, 20.0, 400)
+
+
 def test_the_lag_of_sources_that_say_it() -> None:
     tally = WorkerReports()
     assert total(tally, entry(ONE)).lag is None
