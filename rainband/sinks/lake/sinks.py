@@ -289,6 +289,15 @@ class IcebergSink(LakeSink):
     def _table_name(self) -> str:
         return self.table
 
+    @property
+    def _setup_warnings(self) -> list[str]:
+        """A SQL catalog has no warehouse of its own. A secret may name one, but is read only on the workers."""
+        is_sql_catalog = self._settings.get("uri", "").startswith(("sqlite", "postgresql"))
+        if not is_sql_catalog or "warehouse" in self._settings or self._secret:
+            return []
+        problem = f"its catalog has no warehouse, so the job fails unless the table '{self.table}' exists already"
+        return [f"{problem}: set warehouse to the folder or bucket for new tables"]
+
     def _open(self, settings: dict[str, str]) -> LakeTable:
         from rainband.sinks.lake.iceberg import IcebergTable
 

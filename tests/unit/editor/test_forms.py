@@ -263,6 +263,23 @@ def test_every_field_of_a_step_builds_a_flow(kind, find_problem, tmp_path, monke
         assert find_problem(f"{filled} SELECT * FROM {step};") == "", values
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("options", "warns"),
+    [
+        ({}, True),
+        ({"option.warehouse": "lake"}, False),
+        ({"option.settings": "warehouse=lake"}, False),
+        ({"option.secret": "lake"}, False),
+        ({"option.url": "https://127.0.0.1/catalog"}, False),
+    ],
+)
+def test_a_sql_catalog_without_a_warehouse_gets_a_warning(options, warns):
+    table = write_table({**BLANK, "connector": "iceberg", "option.url": URLS["iceberg"], **options}, "sink")
+    topology = Query(f"{ORDERS} CREATE TABLE lake {table}; INSERT INTO lake SELECT * FROM orders;").topology()
+    assert any("has no warehouse" in warning for warning in topology.warnings) == warns
+
+
 def test_no_two_fields_of_a_form_share_a_label():
     for form in [*connector_forms().values(), *[kind.form for kind in KINDS.values()]]:
         labels = Counter([field.label for field in form.fields])
