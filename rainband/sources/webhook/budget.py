@@ -1,9 +1,10 @@
-"""Limits the memory that the bodies of all requests take together."""
+"""Limits the memory that the bodies and rows of all requests take together."""
 
 from __future__ import annotations
 
 BYTES_MIN = 256 << 20
 BODIES_MIN = 4  # of the largest size
+ROW_BYTES = 200  # what Python needs for a waiting row, besides its text
 
 
 class BodyBudget:
@@ -14,11 +15,16 @@ class BodyBudget:
         self.bytes_held = 0
         self.sizes: dict[int, int] = {}  # by the id of the request
 
-    def hold(self, request: object, size: int) -> bool:
-        """Note that a request's body has `size` bytes now. Returns whether all bodies still fit."""
+    def hold(self, request: object, size: int, rows: int = 0) -> bool:
+        """Note that a request's body has `size` bytes now, in so many `rows`. Returns whether all bodies still fit."""
+        size += rows * ROW_BYTES
         self.bytes_held += size - self.sizes.get(id(request), 0)
         self.sizes[id(request)] = size
         return self.bytes_held <= self.bytes_max
+
+    def count_fitting_rows(self, size: int) -> int:
+        """Return how many rows a body of `size` bytes may have, if it is the only one."""
+        return (self.bytes_max - size) // ROW_BYTES
 
     def release(self, request: object) -> None:
         self.bytes_held -= self.sizes.pop(id(request), 0)

@@ -101,6 +101,20 @@ def test_all_bodies_share_a_budget_that_counts_what_has_arrived(port, client, la
         assert (bodies.bytes_held, hook.count("requests_refused"), is_degraded(hook)) == (0, 2, False)
 
 
+def test_rows_count_against_the_budget_and_blank_lines_do_not(port, client, later, monkeypatch):
+    monkeypatch.setattr(budget, "BYTES_MIN", 11 * budget.ROW_BYTES)
+    with reading(WebhookSpout(port, format=Lines(), max_bytes=100)) as hook:
+        waiting = later(client.post, "/", content=b"a\n" * 6 + b"\n" * 80)
+        hook.take(6)
+        assert client.post("/", content=b"\n" * 100).json() == {"rows": 0}
+        assert client.post("/", content=b"b\n" * 6).status_code == 429
+        assert client.post("/", content=b"c\n" * 11).status_code == 413  # a retry would never succeed
+        hook.reader.commit(6)
+        assert waiting.result().json() == {"rows": 6}
+        assert "the body has over 10 rows" in take_notices(hook)[-1]
+        assert hook.reader.server.budget.bytes_held == 0
+
+
 @pytest.mark.parametrize(
     ("body", "headers", "words"),
     [
@@ -196,7 +210,7 @@ REPLAYS = {
         {"outputs": ["name", "root"], "format": Protobuf(Mixin)},
         [("shop", '\n{"name": 1}\n.')],
     ),
-    "lines": (b"  at main\n\n{a} b \n", {"format": Lines()}, [("  at main",), ("",), ("{a} b ",)]),
+    "lines": (b"  at main\n\n{a} b \n", {"format": Lines()}, [("  at main",), ("{a} b ",)]),
     "one line": (b"disk is full\n", {"format": Lines()}, [("disk is full",)]),
     "csv": (b"text;id\na;1\nb;bad\nc;3\n", {"of": Note, "format": Csv()}, [(1, "a"), (3, "c")]),
 }
