@@ -106,6 +106,13 @@ def test_a_blank_message_does_not_make_up_for_one_with_two_objects(decoder_for):
     check_decoding(decoder, [make_block(decoder, [*[PLAIN] * 8, PLAIN * 2, b""], as_lines=False)])
 
 
+def test_an_empty_list_beside_a_struct_does_not_fail_the_batch(decoder_for):
+    decoder = decoder_for("STRUCT(size BIGINT)[]")
+    table, bad = decoder.decode([make_block(decoder, [b'{"id":1,"the_value":[{"size":2},[]]}'])])
+    assert table["the_value"].to_pylist() == [[{"size": 2}, {"size": None}]]
+    assert bad == []
+
+
 def test_every_null_in_a_required_column_gets_the_same_error():
     decoder = make_decoder({"id": "BIGINT", "name": "VARCHAR"}, required=("name",))
     records = [b'{"id":1,"name":"a"}', b'{"id":"2"}', *[b'{"id":3}', b'{"id":4,"name":"b"}'] * 20]
