@@ -1,4 +1,4 @@
-"""Warnings about what a spout reads: times without a year, and the topology's own output."""
+"""Warnings about what a spout reads: fields without an order, times without a year, and the topology's own output."""
 
 from __future__ import annotations
 
@@ -25,6 +25,9 @@ def warnings_of_inputs(declaration: Declaration) -> Iterator[str]:
 
 def _find_slips(spout: Any, declaration: Declaration) -> Iterator[tuple[str, str]]:
     """The name and the text of each warning."""
+    if getattr(spout, "_has_unordered_outputs", False):
+        text = "outputs is a set, so its fields get another order in each run, and values may be swapped. Write a list"
+        yield "unordered-outputs", text
     event_time = getattr(spout, "event_time", None)
     while type(event_time) is partial and event_time.args:  # as streams wrap it
         event_time = event_time.args[0]

@@ -167,7 +167,9 @@ def test_a_file_sink_whose_name_suggests_another_format(folder, format, count, t
     assert len(list((tmp_path / folder).glob("*.json*"))) == 1
 
 
-def test_outputs_as_one_string():
+def test_outputs_as_a_set_or_as_one_string():
+    (warning,) = chain(spout=IterableSpout([("roof", 21.5)], outputs={"sensor", "celsius"})).warnings
+    assert "outputs is a set" in warning
     with pytest.raises(InvalidTopology, match=r"write \['sensor', 'celsius'\]"):
         chain(spout=having(Feed, outputs="sensor, celsius")())
 
