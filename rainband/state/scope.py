@@ -7,7 +7,6 @@ from typing import Any
 
 from rainband.clock import to_seconds
 from rainband.errors import UsageError
-from rainband.state.disorder import MISSED_JOINS, MISSED_WINDOWS
 from rainband.state.list_editor import ListEditor
 from rainband.state.rows import ABSENT
 from rainband.state.tables import Call, Table
@@ -63,14 +62,6 @@ class Scope:
         """`select(tup)` switches the call to the key and event time of one tuple of its batch."""
         self.cancel_timer = timers.cancel
         self._reported: set[str] = set()
-
-    def _report_missed_windows(self) -> None:
-        """Report a row that is added to some of its windows, because the others have closed."""
-        self._report_once(MISSED_WINDOWS)
-
-    def _report_missed_joins(self) -> None:
-        """Report a table row that is applied after later rows were joined without it."""
-        self._report_once(MISSED_JOINS)
 
     def _report_once(self, notice: str) -> None:
         if notice not in self._reported:

@@ -18,6 +18,7 @@ from operator import itemgetter
 from typing import Any, Final
 
 from rainband import ListEditor, Operator, Scope, Tuple, UsageError
+from rainband.state.disorder import MISSED_WINDOWS
 from rainband.streams.combining import as_element, is_partial, partial_in, partial_tuple
 from rainband.streams.elements import Windowed
 from rainband.streams.links import Chain
@@ -134,7 +135,7 @@ class PaneOperator(Operator):
         if panes.window_end <= clock < inf:
             panes.move_to(clock)
             if panes.window_start <= self.start:
-                self.scope._report_missed_windows()
+                self.scope._report_once(MISSED_WINDOWS)
         return panes.window_start > self.start or clock == inf
 
     def _is_late(self, tup: Tuple, watermark: float, stored: Callable[[str, Any], Any]) -> bool:

@@ -171,7 +171,9 @@ class Grouping:
         ends = f"unnest(range({begin}, least({last_end}, {UNTIL} - {end.lag + 1}) + 1, {step})) AS __end"
         source = f"(SELECT *, {bounds} FROM (SELECT *, {ends} FROM {released(side.columns, where='true')}))"
         meaning = replace(self.rows, times=self.times).until(STOP)
-        holding = Holding("group", meaning, (side,), self._release(source, f"max({end.due('__end')}) - 1"), period=step)
+        release = self._release(source, f"max({end.due('__end')}) - 1")
+        hop_span = window.size - step if end.follows_clock else 0  # otherwise all windows are due at the end
+        holding = Holding("group", meaning, (side,), release, period=step, hop_span=hop_span)
         times = {name: self.times[name] for name in BOUNDS if name in self.plain_keys and end.follows_clock}
         return self._staged(holding, Schedule(f"{first} + {skipped(WATERMARK)}", end.due(last_end)), times)
 

@@ -1,5 +1,6 @@
 """A row that is used although it is out of order gives one notice, if a result may have missed it."""
 
+import json
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
@@ -8,6 +9,7 @@ import pytest
 from rainband import (
     AsofJoinBolt,
     ListState,
+    LocalCluster,
     MapState,
     Sliding,
     State,
@@ -18,6 +20,7 @@ from rainband import (
 )
 from rainband.sinks import PrintSink
 from rainband.sources import IterableSpout
+from rainband.sql import Query
 from rainband.state.disorder import LATER_STATE, MISSED_JOINS, MISSED_TIMERS, MISSED_WINDOWS
 from rainband.streams import StreamBuilder
 
@@ -250,16 +253,44 @@ def test_a_replayed_dead_letter_gives_none():
         assert count_containing([record.error for record in job.errors()], LATER_STATE) == 0
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize(("delayed_at", "expected"), [(119, 1), (121, 0)])
-def test_a_row_that_misses_some_hopping_windows_of_sql_gives_the_notice(delayed_at, expected):
+def notices_of_hopping_windows(times, condition, closed_at=None):
     builder = StreamBuilder("shop")
     orders = builder.source(IterableSpout([], of=Order, event_time="placed"), name="orders")
     hop = "HOP(orders, placed, INTERVAL 20 SECOND, INTERVAL 60 SECOND)"
-    builder.sql(f"SELECT window_end, count(*) AS n FROM {hop} GROUP BY ALL", orders=orders, lateness_s=0)
+    builder.sql(f"SELECT window_end, list(placed) FROM {hop} {condition} GROUP BY ALL", orders=orders, lateness_s=0)
     with drive_topology(builder.create_topology()) as job:
-        job.send("orders", Order(datetime.fromtimestamp(100, UTC)))
-        job.advance_watermark("orders", 125)
-        job.send("orders", Order(datetime.fromtimestamp(delayed_at, UTC)))
+        first, *others = [Order(datetime.fromtimestamp(time, UTC)) for time in times]
+        job.send("orders", first)
+        if closed_at is not None:
+            job.advance_watermark("orders", closed_at)
+        job.send("orders", *others)
         job.advance(1)
-        assert count_containing([record.error for record in job.errors()], MISSED_WINDOWS) == expected
+        return count_containing([record.error for record in job.errors()], MISSED_WINDOWS)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("condition", ["", "WHERE window_end > placed"], ids=["panes", "row per window"])
+@pytest.mark.parametrize(("delayed_at", "expected"), [(119, 1), (121, 0)])
+def test_a_row_that_misses_some_hopping_windows_of_sql_gives_one_notice(condition, delayed_at, expected):
+    assert notices_of_hopping_windows([100, 125, delayed_at, delayed_at], condition) == expected
+
+
+@pytest.mark.slow
+def test_so_does_one_whose_windows_have_closed_without_a_later_row():
+    assert notices_of_hopping_windows([100, 119], "", closed_at=125) == 1
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("watermark", "expected"), [(", WATERMARK FOR placed AS placed", 1), ("", 0)])
+def test_a_file_that_is_read_at_once_gives_it_only_with_a_watermark(watermark, expected, tmp_path):
+    rows = [{"placed": datetime.fromtimestamp(time, UTC).isoformat()} for time in (100, 125, 119)]
+    (tmp_path / "orders.jsonl").write_text("".join(json.dumps(row) + "\n" for row in rows))
+    script = f"""
+        CREATE TABLE orders (placed TIMESTAMPTZ {watermark})
+        WITH (connector = 'file', path = '{tmp_path}/orders.jsonl');
+        SELECT window_end, count(*) FROM HOP(orders, placed, INTERVAL 20 SECOND, INTERVAL 60 SECOND) GROUP BY ALL
+    """
+    with LocalCluster(virtual_clock=True) as cluster:
+        running = cluster.submit(Query(script).topology())
+        running.wait_drained(60)
+        assert count_containing([record.error for record in running.errors()], MISSED_WINDOWS) == expected
