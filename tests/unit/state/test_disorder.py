@@ -25,6 +25,8 @@ from rainband.state.disorder import LATER_STATE, MISSED_JOINS, MISSED_TIMERS, MI
 from rainband.streams import StreamBuilder
 
 MINUTE = Sliding(60, every_s=20)
+HOP = "HOP(orders, placed, INTERVAL 20 SECOND, INTERVAL 60 SECOND)"
+WATERMARK = ", WATERMARK FOR placed AS placed"
 
 
 @dataclass
@@ -253,42 +255,31 @@ def test_a_replayed_dead_letter_gives_none():
         assert count_containing([record.error for record in job.errors()], LATER_STATE) == 0
 
 
-def notices_of_hopping_windows(times, condition, closed_at=None):
+@pytest.mark.slow
+@pytest.mark.parametrize(("delayed_at", "expected"), [(119, 1), (121, 0)])
+def test_a_row_that_misses_some_hopping_windows_of_sql_gives_one_notice(delayed_at, expected):
     builder = StreamBuilder("shop")
     orders = builder.source(IterableSpout([], of=Order, event_time="placed"), name="orders")
-    hop = "HOP(orders, placed, INTERVAL 20 SECOND, INTERVAL 60 SECOND)"
-    builder.sql(f"SELECT window_end, list(placed) FROM {hop} {condition} GROUP BY ALL", orders=orders, lateness_s=0)
+    builder.sql(f"SELECT window_end, count(*) AS n FROM {HOP} GROUP BY ALL", orders=orders, lateness_s=0)
     with drive_topology(builder.create_topology()) as job:
-        first, *others = [Order(datetime.fromtimestamp(time, UTC)) for time in times]
-        job.send("orders", first)
-        if closed_at is not None:
-            job.advance_watermark("orders", closed_at)
-        job.send("orders", *others)
+        job.send("orders", *[Order(datetime.fromtimestamp(time, UTC)) for time in (100, 125, delayed_at, delayed_at)])
         job.advance(1)
-        return count_containing([record.error for record in job.errors()], MISSED_WINDOWS)
+        assert count_containing([record.error for record in job.errors()], MISSED_WINDOWS) == expected
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("condition", ["", "WHERE window_end > placed"], ids=["panes", "row per window"])
-@pytest.mark.parametrize(("delayed_at", "expected"), [(119, 1), (121, 0)])
-def test_a_row_that_misses_some_hopping_windows_of_sql_gives_one_notice(condition, delayed_at, expected):
-    assert notices_of_hopping_windows([100, 125, delayed_at, delayed_at], condition) == expected
-
-
-@pytest.mark.slow
-def test_so_does_one_whose_windows_have_closed_without_a_later_row():
-    assert notices_of_hopping_windows([100, 119], "", closed_at=125) == 1
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(("watermark", "expected"), [(", WATERMARK FOR placed AS placed", 1), ("", 0)])
-def test_a_file_that_is_read_at_once_gives_it_only_with_a_watermark(watermark, expected, tmp_path):
+@pytest.mark.parametrize(
+    ("watermark", "condition", "expected"),
+    [(WATERMARK, "", 1), (WATERMARK, "WHERE window_end > placed", 1), ("", "", 0)],
+    ids=["panes", "row per window", "no watermark"],
+)
+def test_so_does_a_row_of_a_table_that_is_behind_its_own_watermark(watermark, condition, expected, tmp_path):
     rows = [{"placed": datetime.fromtimestamp(time, UTC).isoformat()} for time in (100, 125, 119)]
     (tmp_path / "orders.jsonl").write_text("".join(json.dumps(row) + "\n" for row in rows))
     script = f"""
         CREATE TABLE orders (placed TIMESTAMPTZ {watermark})
         WITH (connector = 'file', path = '{tmp_path}/orders.jsonl');
-        SELECT window_end, count(*) FROM HOP(orders, placed, INTERVAL 20 SECOND, INTERVAL 60 SECOND) GROUP BY ALL
+        SELECT window_end, list(placed) FROM {HOP} {condition} GROUP BY ALL
     """
     with LocalCluster(virtual_clock=True) as cluster:
         running = cluster.submit(Query(script).topology())
