@@ -65,9 +65,9 @@ class WithWaitingOperator(Plain, operator=SettingTimers):
     lateness_s = 30
 
 
-def counting(bolt):
+def counting(bolt, finishes=True):
     builder = TopologyBuilder("changing")
-    builder.set_spout("events", Events(ROWS))
+    builder.set_spout("events", Events(ROWS, finishes=finishes))
     builder.set_bolt("step", bolt, 2).fields_grouping("events", ["key"])
     return count_below(builder, "step")
 
@@ -93,6 +93,66 @@ def test_after_a_deploy_that_stops_waiting_each_row_is_executed_once_and_in_orde
         check_counts(running, ROWS)
     for key in range(KEYS):
         assert [at for name, at in executed if name == f"k{key}"] == list(range(key, ROWS, KEYS))
+
+
+class Holding(Sorting):
+    """Holds the watermark until a timer fires, which is not before the test ends."""
+
+    def execute(self, tup):
+        super().execute(tup)
+        self.hold_watermark(tup.time)
+        self.set_alarm()
+
+
+class HoldingForTimer(Holding):
+    def set_alarm(self):
+        self.set_timer(10 * ROWS)
+
+    def on_timer(self, at, name):
+        self.release_watermark()
+
+
+class HoldingForRealTimer(Holding):
+    def set_alarm(self):
+        self.set_real_timer(self.real_time() + 3600)
+
+    def on_real_timer(self, at, name):
+        self.release_watermark()
+
+
+class HoldingForBoth(HoldingForTimer, HoldingForRealTimer):
+    def set_alarm(self):
+        HoldingForTimer.set_alarm(self)
+        HoldingForRealTimer.set_alarm(self)
+
+
+class OnlyReleasing(Sorting):
+    def on_timer(self, at, name):
+        self.release_watermark()
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "config", "is_released"),
+    [
+        (HoldingForTimer, Sorting, {}, True),
+        (HoldingForRealTimer, Sorting, {}, True),
+        (HoldingForRealTimer, OnlyReleasing, {}, True),
+        (HoldingForBoth, OnlyReleasing, {}, False),
+        pytest.param(HoldingForRealTimer, Sorting, {"topology.state.memory.mb": 16}, True, marks=pytest.mark.slow),
+    ],
+)
+def test_a_deploy_releases_a_hold_when_it_removes_its_last_timer(before, after, config, is_released):
+    executed.clear()
+    old, new = counting(before(), finishes=False), counting(after(), finishes=False)
+    with LocalCluster(virtual_clock=True) as cluster:
+        cluster.submit(old, config=CONFIG | config)
+        cluster.advance(0.4)
+        assert KEYS <= len(executed) < ROWS // 2
+        running = cluster.submit(new, config=CONFIG | config, replace=True)
+        cluster.advance(3)
+        count = running.statistics().components["count"]
+        assert (count.event_clock.clock >= ROWS // 2) == is_released
+        assert count.late == 0
 
 
 class EndsOnDemand(Events):
