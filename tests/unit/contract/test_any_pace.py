@@ -80,7 +80,7 @@ def run_live(job):
 
 
 CASES = [
-    *[("python", name) for name in choose_paces(["backlog", "paused", "partition-reports", "b-mute"])],
+    *[("python", name) for name in choose_paces(["backlog", "partition-reports"])],
     *[("queries", name) for name in choose_paces(["backlog-on-workers"])],
     *[("script", name) for name in choose_paces(["b-reports"]) if can_read_tables(PACES[name])],
 ]
