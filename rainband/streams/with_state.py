@@ -18,6 +18,7 @@ from rainband.streams.remembering import awaited
 from rainband.streams.state_operator import InPlaceOperator, StateOperator, checked_pair, next_state
 from rainband.streams.stateful import Sortable
 from rainband.streams.steps import Read, Step
+from rainband.topology.roles import OrderFacts
 
 if TYPE_CHECKING:
     from rainband.streams.builder import StreamBuilder
@@ -33,6 +34,9 @@ class MapWithState(Sortable, operator=StateOperator):
         self.function = function
         self.start = start if callable(start) else partial(deepcopy, start)
         self.state = State(None, ttl_s=ttl_s)
+
+    def _describe_order(self, input_streams: Sequence[str]) -> OrderFacts:
+        return OrderFacts(may_pass_rows=True)
 
     def functions(self) -> list[Any]:
         return [self.function]
