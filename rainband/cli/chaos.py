@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from rainband.cli import options
-from rainband.cli.demo import user_components
 from rainband.cli.output import parse_duration, print_json, print_text
+from rainband.cli.phrases import user_components
 from rainband.clock import Clock, SystemClock
 from rainband.errors import NotReached, Refused, UsageError, did_you_mean
 

@@ -3,32 +3,28 @@
 from __future__ import annotations
 
 import contextlib
-import json
 import os
-import resource
 import signal
 import threading
-from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any
 
 import click
 
 from rainband.cli import options
-from rainband.cli.output import one_line, print_json, print_note, print_text
+from rainband.cli.embedded import embedded_cluster, report_end
+from rainband.cli.output import print_json, print_note, print_text
+from rainband.cli.process import log_to_stderr, raise_open_file_limit
+from rainband.cli.signals import stopped_by_signals
 from rainband.config.resources import (
     OFFERED,
     are_amounts,
 )
 from rainband.errors import UsageError
-from rainband.host.signals import handle_signals
 
 if TYPE_CHECKING:
     from rainband.config.settings import Config
-    from rainband.supervisor.embedded import EmbeddedCluster, Ended
 
 PARENT_POLL_S = 0.5
-SLOTS = 4
-OPEN_FILES_MIN = 1024
 while_option = click.option("--while", "parent", type=int, hidden=True, help="Stop when this parent process exits.")
 env_option = click.option(
     "--pass-env", "passed", multiple=True, metavar="NAME",
@@ -50,32 +46,6 @@ def with_resources(config: Config, texts: tuple[str, ...]) -> Config:
             raise UsageError(f"--resource {text[:80]!r} is not NAME=AMOUNT", "Write --resource gpu=2")
         config = config.layer(config.plain(), {OFFERED: {**(config[OFFERED] or {}), **stated}})
     return config
-
-
-def log_to_stderr(verbose: bool, config: Config | None = None) -> None:
-    """Send the log to stderr, with time stamps. A daemon gives its `config`, and then never waits for the reader."""
-    import logging
-
-    from rainband.logs import lines, output
-
-    if config is None:
-        handler = logging.StreamHandler()
-        handler.setFormatter(lines.TextFormat())
-        handler.addFilter(lambda record: record.name != lines.USER_ERRORS)  # commands print their own summary
-        logging.basicConfig(level=logging.DEBUG if verbose else logging.INFO, handlers=[handler])
-    else:
-        output.start_logging(config, verbose)
-        # The error that ends a daemon must come after its log.
-        click.get_current_context().call_on_close(output.own_output().wait)
-    logging.getLogger("kazoo").setLevel(logging.WARNING)
-
-
-def raise_open_file_limit() -> None:
-    """Raise a low soft limit, such as the 256 of macOS, as far as the hard limit allows. Workers inherit it."""
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    wanted = OPEN_FILES_MIN if hard == resource.RLIM_INFINITY else min(OPEN_FILES_MIN, hard)
-    if soft != resource.RLIM_INFINITY and soft < wanted:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
 
 
 def stop_with(parent: int | None) -> None:
@@ -199,8 +169,8 @@ def up_command(
 
     If a daemon dies, it is restarted.
     """
+    from rainband.cli.pages import served_page
     from rainband.cli.recall import Here, remembered
-    from rainband.cli.ui import served_page
 
     config = options.load_config(
         config_file, settings, nimbus_port=port, state_dir=state, supervisor_secrets_dir=secrets,
@@ -225,51 +195,6 @@ def up_command(
     except KeyboardInterrupt:
         print_note(f"stopped; state is kept in {cluster.state}")
         raise
-
-
-def embedded_cluster(config: Config, supervisors: int, slots: int | None, verbose: bool) -> EmbeddedCluster:
-    """The cluster of `up`, not started yet. Raises UsageError."""
-    from rainband.config.sources import expand_home
-    from rainband.supervisor.embedded import EmbeddedCluster
-
-    shared = {key: value for key, value in config.plain().items() if key not in OWN_KEYS}
-    slots, ports = shared_ports(config, supervisors, slots)
-    return EmbeddedCluster(
-        expand_home(config["state.dir"]).resolve(),
-        supervisors=supervisors,
-        slots=slots,
-        host=config["nimbus.host"],
-        port=config["nimbus.port"],
-        slot_ports=ports,
-        settings=shared,
-        verbose=verbose,
-    )
-
-
-# `up` sets these itself, and differently for each daemon.
-OWN_KEYS = ("state.dir", "nimbus.host", "nimbus.port", "nimbus.seeds", "supervisor.host", "supervisor.slots.ports")
-
-
-def shared_ports(config: Config, supervisors: int, slots: int | None) -> tuple[int, tuple[int, ...]]:
-    """The slots per supervisor, and the ports for all slots: () for any free ones. Raises UsageError for too few."""
-    ports: tuple[int, ...] = tuple(config.explicit.get("supervisor.slots.ports", ()))
-    if not ports:
-        return slots or SLOTS, ()
-    slots = slots or max(1, len(ports) // supervisors)
-    if len(ports) < supervisors * slots:
-        needed = f"{supervisors} supervisor(s) with {slots} slot(s)"
-        fix = "Add ports, or reduce --supervisors or --slots"
-        raise UsageError(f"supervisor.slots.ports has {len(ports)} ports, too few for {needed}", fix)
-    return slots, ports
-
-
-def report_end(end: Ended, as_json: bool) -> None:
-    """Report on stderr that a daemon has ended and will be restarted."""
-    if as_json:
-        print_note(json.dumps({"ended": end.name, "pid": end.pid, "cause": end.cause, "restart_s": end.wait_s}))
-        return
-    when = f"in {end.wait_s:g} s" if end.wait_s else "now"
-    print_note(one_line(f"{end.name} (pid {end.pid}) died: {end.cause}; restarting it {when}"))
 
 
 def announce(cluster: Any, as_json: bool, known: bool, page: str) -> None:
@@ -297,28 +222,3 @@ def announce(cluster: Any, as_json: bool, known: bool, page: str) -> None:
         print_text(f"web UI      {page}")
     where = "" if known or cluster.port == 6627 else f" --nimbus {cluster.address}"
     print_text(f"next:       rainband submit{where} FILE     (Ctrl-C stops everything; state is kept)")
-
-
-def find_stop_signals() -> list[signal.Signals]:
-    """Return the signals that stop a command. SIGINT always does, though shells start background jobs without it."""
-    numbers = [signal.SIGINT, signal.SIGTERM]
-    if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # nohup ignores it
-        numbers.append(signal.SIGHUP)
-    return numbers
-
-
-@contextlib.contextmanager
-def stopped_by_signals(on_signal: Callable[[], None] | None = None) -> Iterator[None]:
-    """Let SIGTERM and SIGHUP end the block like Ctrl-C, so that everything is stopped. `on_signal` is called first."""
-
-    def interrupt(number: int, frame: object) -> None:
-        if on_signal is not None:
-            on_signal()
-        raise KeyboardInterrupt
-
-    before = handle_signals(find_stop_signals(), interrupt)
-    try:
-        yield
-    finally:
-        for number, handler in before.items():
-            signal.signal(number, handler)

@@ -17,15 +17,15 @@ import click
 
 from rainband.build import VERSION, describe
 from rainband.cli import options
-from rainband.cli.daemons import stopped_by_signals
 from rainband.cli.output import print_json, print_note, print_text
+from rainband.cli.phrases import user_components
+from rainband.cli.signals import stopped_by_signals
 from rainband.clock import Clock, SystemClock
 from rainband.errors import NotReached
 
 if TYPE_CHECKING:
     from rainband.cli.display import Display
     from rainband.client.client import Running
-    from rainband.records.heartbeats import WorkerHeartbeat
     from rainband.records.statistics import Statistics
     from rainband.supervisor.embedded import EmbeddedCluster
 
@@ -77,11 +77,6 @@ class DemoRun:
         ]
 
 
-def user_components(worker: WorkerHeartbeat) -> list[str]:
-    """The user's components in a worker, without rainband's own."""
-    return sorted({task.component for task in worker.tasks if not task.component.startswith("__")})
-
-
 @click.command("demo")
 @click.option(
     "--kill-worker",
@@ -101,7 +96,7 @@ def demo_command(kill_worker: str | None, limit: int | None, keep: bool, as_json
     at the end. A separate script, which does not import rainband, counts the same words with a plain Counter.
     """
     from rainband.cli.display import Display
-    from rainband.cli.ui import served_page
+    from rainband.cli.pages import served_page
     from rainband.demo.topology import library_files
     from rainband.supervisor.embedded import EmbeddedCluster
 

@@ -29,7 +29,8 @@ def drpc_command(
     verbose: bool,
 ) -> None:
     """Forward requests for /drpc/FUNCTION[/ARGS] to topologies, until Ctrl-C. Accepts the same tokens as the web UI."""
-    from rainband.cli.daemons import log_to_stderr, raise_open_file_limit, stopped_by_signals
+    from rainband.cli.process import log_to_stderr, raise_open_file_limit
+    from rainband.cli.signals import stopped_by_signals
     from rainband.drpc.server import DRPCServer
 
     config = options.load_config(config_file, settings)

@@ -3,24 +3,24 @@
 from __future__ import annotations
 
 import contextlib
-import json
 import threading
-from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
 
 from rainband.cli import options
+from rainband.cli.embedded import embedded_cluster, report_end
 from rainband.cli.output import print_json, print_note, print_text
+from rainband.cli.pages import editor_for
+from rainband.cli.process import log_to_stderr, raise_open_file_limit
+from rainband.cli.signals import stopped_by_signals
 from rainband.errors import ClusterUnavailable
 
 if TYPE_CHECKING:
     from rainband.config.settings import Config
-    from rainband.editor.routes import Editor
 
 ANSWER_S = 1.0
-SECRETS = "supervisor.secrets.dir"
 NO_NIMBUS = (
     "warning: no Nimbus is responding at {}, so flows can be edited but not deployed. Start it, or omit --nimbus and "
     "nimbus.seeds, so that rainband edit starts a cluster itself"
@@ -57,19 +57,18 @@ def edit_command(
     and Ctrl-C stops that too.
     """
     import rainband.editor  # noqa: F401  # before a cluster starts: it may lack libraries
-    from rainband.cli import daemons
     from rainband.cli.recall import Here, recall, remembered
     from rainband.ui.access import Role
     from rainband.ui.server import PageServer
 
     config = options.load_config(config_file, settings, ui_port=port, state_dir=state, supervisor_secrets_dir=secrets)
-    daemons.raise_open_file_limit()
-    daemons.log_to_stderr(verbose)
-    with daemons.stopped_by_signals(), contextlib.ExitStack() as stack:
+    raise_open_file_limit()
+    log_to_stderr(verbose)
+    with stopped_by_signals(), contextlib.ExitStack() as stack:
         Path(folder).mkdir(parents=True, exist_ok=True)
         cluster, here = None, recall()
         if not (seeds or "nimbus.seeds" in config.explicit or here or _has_default_nimbus(config)):
-            cluster = stack.enter_context(daemons.embedded_cluster(config, 1, None, verbose))
+            cluster = stack.enter_context(embedded_cluster(config, 1, None, verbose))
             here = Here(cluster.address, str(cluster.state))
             stack.enter_context(remembered(here))
         seeds = (cluster.address,) if cluster else seeds or options.seeds_of(config)
@@ -88,7 +87,7 @@ def edit_command(
             print_note(NO_NIMBUS.format(", ".join(seeds)))
         while True:
             for end in cluster.tend(wait_s=1.0) if cluster else ():
-                daemons.report_end(end, as_json)
+                report_end(end, as_json)
             threading.Event().wait(0.0 if cluster else 60.0)
 
 
@@ -105,20 +104,3 @@ def _answers(config: Config, seeds: tuple[str, ...] = ()) -> bool:
         control.call(GetCluster())
         return True
     return False
-
-
-def editor_for(folder: str, config: Config, seeds: Sequence[str]) -> Editor:
-    """An editor that deploys to the same cluster as this command. Raises UsageError."""
-    from rainband.config.options import COMPONENT, TOPOLOGY
-    from rainband.config.settings import select_scopes
-    from rainband.config.sources import expand_home
-    from rainband.editor.routes import Editor
-    from rainband.topology.secrets import Secrets
-
-    # `submit` runs in the folder, so paths must be whole.
-    paths = {key: str(expand_home(config[key]).absolute()) for key in ("keys.dir", SECRETS) if config[key]}
-    passed = {**select_scopes(config.plain(), TOPOLOGY, COMPONENT), **paths}
-    arguments = [f"--nimbus={seed}" for seed in seeds]
-    arguments += [f"-c{key}={value if isinstance(value, str) else json.dumps(value)}" for key, value in passed.items()]
-    Secrets.here(paths.get(SECRETS))  # checks the directory
-    return Editor(Path(folder), arguments, paths.get(SECRETS))

@@ -12,9 +12,9 @@ import threading
 from contextlib import ExitStack
 from typing import Any
 
-from rainband.cli.daemons import stopped_by_signals
 from rainband.cli.exit_deadline import ExitDeadline
 from rainband.cli.signal_listener import SignalListener
+from rainband.cli.signals import stopped_by_signals
 from rainband.client.notebook import is_in_kernel
 from rainband.local.callers_alarm import passing_on_alarm
 from rainband.local.cluster import LocalCluster

@@ -8,7 +8,7 @@ import click
 
 from rainband.cli import options
 from rainband.cli.output import parse_duration, print_result
-from rainband.cli.topologies import count
+from rainband.cli.phrases import count
 from rainband.errors import NotReached
 from rainband.records.questions import LogLevel
 

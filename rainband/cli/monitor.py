@@ -12,9 +12,9 @@ import click
 from msgspec.structs import asdict
 
 from rainband.cli import monitor_text, options
-from rainband.cli.events import local_time
 from rainband.cli.failures import rows_lost
 from rainband.cli.output import one_line, parse_duration, print_json, print_note, print_text
+from rainband.cli.timeline import local_time
 from rainband.clock import Clock, SystemClock
 from rainband.errors import StoreError, TopologyNotFound, WireError
 

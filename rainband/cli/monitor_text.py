@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
-from rainband.cli.events import describe_event, fold_old_errors
 from rainband.cli.failures import evictions, held_rows, labelled, late_rows, slow_states
 from rainband.cli.output import format_duration, one_line
+from rainband.cli.timeline import describe_event, fold_old_errors
 from rainband.metrics.diagnosis import percent, sentence
 from rainband.records.health import Finding, see, text_of
 from rainband.records.heartbeats import EventClock

@@ -1,24 +1,20 @@
-"""Progress of `rainband local`, with a bar for sources that know how much is left, and of `submit --replace`."""
+"""Progress of `rainband local`, with a bar for sources that know how much is left."""
 
 from __future__ import annotations
 
 import sys
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from typing import TYPE_CHECKING
-
-from rainband.errors import RainbandError
 
 if TYPE_CHECKING:
     from rainband.cli.debugging import Debugger
-    from rainband.client.running import Running
     from rainband.local.cluster import LocalCluster
     from rainband.records.statistics import Statistics
     from rainband.topology.graph import Topology
 
 WIDTH = 30
-REPLACE_REPORT_S = 3.0
 POLL_S = 0.05
 ENDLESS_POLL_S = 0.5  # workers without work report to Nimbus only half as often
 
@@ -76,29 +72,3 @@ def status_line(debugger: Debugger) -> Iterator[Callable[[str], None]]:
         if debugger.has_opened:
             live.stop()
         yield lambda text: live.update(Text(text[: console.width - 1]), refresh=True)
-
-
-@contextmanager
-def replace_progress(running: Running, elapsed_s: Callable[[], float], note: Callable[[str], None]) -> Iterator[None]:
-    """Report every few seconds how much work the old version has left, while the block replaces it."""
-    done = threading.Event()
-
-    def report() -> None:
-        while not done.wait(REPLACE_REPORT_S):
-            with suppress(RainbandError):  # the deploy itself reports trouble with Nimbus
-                backlog = describe_backlog(running.statistics())
-                if not done.is_set():
-                    note(f"still replacing {running.name} after {elapsed_s():.0f} s: {backlog}")
-
-    threading.Thread(target=report, name="rainband-progress", daemon=True).start()
-    try:
-        yield
-    finally:
-        done.set()
-
-
-def describe_backlog(statistics: Statistics) -> str:
-    queued = sum(component.queued for component in statistics.components.values())
-    counts = {"in flight": statistics.pending, "queued": queued, "waiting for a retry": statistics.retrying}
-    backlog = ", ".join(f"{count:,} {what}" for what, count in counts.items() if count)
-    return f"rows left in the old version: {backlog}" if backlog else "loading the new code and moving any state"

@@ -16,7 +16,7 @@ from math import inf
 from types import FrameType, TracebackType
 from typing import Any
 
-from rainband.cli.daemons import find_stop_signals
+from rainband.cli.signals import find_stop_signals
 from rainband.clock import SystemClock
 from rainband.host.signals import handle_signals
 

@@ -17,13 +17,13 @@ import click
 
 from rainband import Tuple
 from rainband.cli import options
-from rainband.cli.daemons import log_to_stderr
 from rainband.cli.exit_deadline import ExitDeadline
 from rainband.cli.failures import FirstErrors, late_rows, rows_lost
 from rainband.cli.letter_file import name_letter_file, with_letter_file
 from rainband.cli.local_run import REDRAW_S, gave_up, never_ran, watch
 from rainband.cli.one_core import Report, with_core_note, write_processes_command
 from rainband.cli.output import escape_controls, one_line, print_note, print_result, print_text
+from rainband.cli.process import log_to_stderr
 from rainband.cli.progress import wait_for_news
 from rainband.cli.rows_at_stake import LastRows
 from rainband.cli.sql_files import is_sql_file, load_query, query_in

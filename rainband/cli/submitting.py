@@ -21,7 +21,7 @@ from rainband.cli.if_changed import find_running_plan, make_fingerprint
 from rainband.cli.loading import follow_start, wait_for_first_run
 from rainband.cli.options import client_of, load_config, parse_renames
 from rainband.cli.output import DeployOutput, keeping_warnings, print_error, print_json
-from rainband.cli.progress import replace_progress
+from rainband.cli.replace_progress import replace_progress
 from rainband.cli.requirements import NONE, install_listed, list_requirements, with_requirements
 from rainband.cli.shutdowns import ShutdownWatch
 from rainband.cli.targets import load_target, print_warnings, silence_user_code, topology_settings

@@ -4,18 +4,11 @@ from __future__ import annotations
 
 import contextlib
 import threading
-from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 import click
 
 from rainband.cli import options
-from rainband.cli.output import print_note, print_result
-from rainband.errors import RainbandError
-
-if TYPE_CHECKING:
-    from rainband.config.settings import Config
-    from rainband.supervisor.embedded import EmbeddedCluster
+from rainband.cli.output import print_result
 
 
 @click.command("ui")
@@ -38,8 +31,9 @@ def ui_command(
     verbose: bool,
 ) -> None:
     """Serve the web UI and the REST API of the cluster until Ctrl-C. Stopping it does not affect topologies."""
-    from rainband.cli.daemons import log_to_stderr, raise_open_file_limit, stopped_by_signals
-    from rainband.cli.edit import editor_for
+    from rainband.cli.pages import editor_for
+    from rainband.cli.process import log_to_stderr, raise_open_file_limit
+    from rainband.cli.signals import stopped_by_signals
     from rainband.ui.server import PageServer
 
     config = options.load_config(config_file, settings, ui_host=host, ui_port=port)
@@ -58,22 +52,3 @@ def ui_command(
                 threading.Event().wait(60.0)
     finally:
         control.close()
-
-
-@contextlib.contextmanager
-def served_page(cluster: EmbeddedCluster, config: Config) -> Iterator[str]:
-    """Serve the web UI of a cluster that this process runs, inside this block. Yields its address.
-
-    If that fails, for example because the port is in use, it prints the reason and yields ''. The cluster runs anyway.
-    """
-    from rainband.ui.server import PageServer
-
-    control = options.control_of(config, (cluster.address,))
-    with contextlib.ExitStack() as stack:
-        stack.callback(control.close)
-        try:
-            address = stack.enter_context(PageServer(control, config, cluster.state)).address
-        except RainbandError as error:
-            address = ""
-            print_note(f"there is no web UI: {error}")
-        yield address

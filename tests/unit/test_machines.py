@@ -10,7 +10,8 @@ import psutil
 import pytest
 
 import rainband
-from rainband.cli.daemons import announce, raise_open_file_limit
+from rainband.cli.daemons import announce
+from rainband.cli.process import raise_open_file_limit
 from rainband.config.sources import read_settings
 from rainband.errors import InvalidConfig
 from rainband.packaging.bundle import build_bundle, open_bundle

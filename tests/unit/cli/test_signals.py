@@ -4,7 +4,7 @@ import signal
 
 import pytest
 
-from rainband.cli.daemons import stopped_by_signals
+from rainband.cli.signals import stopped_by_signals
 
 
 @pytest.mark.parametrize(

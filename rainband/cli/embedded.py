@@ -1,0 +1,58 @@
+"""The cluster that `up` and `edit` start on this machine."""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING
+
+from rainband.cli.output import one_line, print_note
+from rainband.errors import UsageError
+
+if TYPE_CHECKING:
+    from rainband.config.settings import Config
+    from rainband.supervisor.embedded import EmbeddedCluster, Ended
+
+SLOTS = 4
+# `up` sets these itself, and differently for each daemon.
+OWN_KEYS = ("state.dir", "nimbus.host", "nimbus.port", "nimbus.seeds", "supervisor.host", "supervisor.slots.ports")
+
+
+def embedded_cluster(config: Config, supervisors: int, slots: int | None, verbose: bool) -> EmbeddedCluster:
+    """The cluster of `up`, not started yet. Raises UsageError."""
+    from rainband.config.sources import expand_home
+    from rainband.supervisor.embedded import EmbeddedCluster
+
+    shared = {key: value for key, value in config.plain().items() if key not in OWN_KEYS}
+    slots, ports = shared_ports(config, supervisors, slots)
+    return EmbeddedCluster(
+        expand_home(config["state.dir"]).resolve(),
+        supervisors=supervisors,
+        slots=slots,
+        host=config["nimbus.host"],
+        port=config["nimbus.port"],
+        slot_ports=ports,
+        settings=shared,
+        verbose=verbose,
+    )
+
+
+def shared_ports(config: Config, supervisors: int, slots: int | None) -> tuple[int, tuple[int, ...]]:
+    """The slots per supervisor, and the ports for all slots: () for any free ones. Raises UsageError for too few."""
+    ports: tuple[int, ...] = tuple(config.explicit.get("supervisor.slots.ports", ()))
+    if not ports:
+        return slots or SLOTS, ()
+    slots = slots or max(1, len(ports) // supervisors)
+    if len(ports) < supervisors * slots:
+        needed = f"{supervisors} supervisor(s) with {slots} slot(s)"
+        fix = "Add ports, or reduce --supervisors or --slots"
+        raise UsageError(f"supervisor.slots.ports has {len(ports)} ports, too few for {needed}", fix)
+    return slots, ports
+
+
+def report_end(end: Ended, as_json: bool) -> None:
+    """Report on stderr that a daemon has ended and will be restarted."""
+    if as_json:
+        print_note(json.dumps({"ended": end.name, "pid": end.pid, "cause": end.cause, "restart_s": end.wait_s}))
+        return
+    when = f"in {end.wait_s:g} s" if end.wait_s else "now"
+    print_note(one_line(f"{end.name} (pid {end.pid}) died: {end.cause}; restarting it {when}"))
