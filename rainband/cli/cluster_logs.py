@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import datetime
 
-from rainband.cli.output import print_note, print_result
+from rainband.cli.text.output import print_note, print_result
 from rainband.client.blobs import Control
 from rainband.client.logs import search_logs, workers_of
 from rainband.client.running import Running

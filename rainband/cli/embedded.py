@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING
 
-from rainband.cli.output import one_line, print_note
+from rainband.cli.text.output import one_line, print_note
 from rainband.errors import UsageError
 
 if TYPE_CHECKING:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 import click
 import msgspec
 
-from rainband.cli.output import print_result
+from rainband.cli.text.output import print_result
 from rainband.errors import UsageError
 
 if TYPE_CHECKING:

@@ -10,8 +10,8 @@ from typing import Any
 
 import click
 
-from rainband.cli.closed_output import discard_output
-from rainband.cli.output import print_error, print_note
+from rainband.cli.local.closed_output import discard_output
+from rainband.cli.text.output import print_error, print_note
 from rainband.errors import RainbandError, UsageError, did_you_mean
 
 # The sections of `--help`. Each maps the name of a command to its module and its description.
@@ -109,7 +109,7 @@ class Commands(click.Group):
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         if cmd_name not in COMMANDS:
             return None
-        module = importlib.import_module(f"rainband.cli.{COMMANDS[cmd_name][0]}")
+        module = importlib.import_module(f"rainband.cli.commands.{COMMANDS[cmd_name][0]}")
         command: click.Command = getattr(module, f"{cmd_name.replace('-', '_')}_command")
         return command
 

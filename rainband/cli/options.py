@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import click
 
-from rainband.cli.output import parse_duration
+from rainband.cli.text.output import parse_duration
 from rainband.errors import InvalidConfig, UsageError
 
 if TYPE_CHECKING:

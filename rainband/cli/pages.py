@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from rainband.cli import options
-from rainband.cli.output import print_note
+from rainband.cli.text.output import print_note
 from rainband.errors import RainbandError
 
 if TYPE_CHECKING:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from rainband.cli.output import print_note
+from rainband.cli.text.output import print_note
 from rainband.errors import Refused, UsageError
 
 if TYPE_CHECKING:

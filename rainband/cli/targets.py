@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any
 
 from rainband.cli import options
 from rainband.cli.from_storm import StormTarget
-from rainband.cli.output import one_line, print_note
 from rainband.cli.sql_files import is_sql_file, load_sql_topology
+from rainband.cli.text.output import one_line, print_note
 from rainband.errors import UsageError
 
 if TYPE_CHECKING:

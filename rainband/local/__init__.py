@@ -4,9 +4,9 @@ How it works. `engine.Engine` contains what a real cluster runs in separate proc
 store in memory), one `supervisor.LocalSupervisor` per host, and in its slots the same `Worker` objects that worker
 processes run, connected by links in memory. `Engine.step(now)` makes one pass over all of them. `LocalCluster` drives
 it: from a background thread in real time, or, with a virtual clock, in the caller's thread whenever the caller lets
-time pass. Commands also drive it from their own thread, but in real time (`cli/foreground.py`). With `processes=True`
-it starts the real daemons instead. `recording` is how tests see what a topology does. `callers_alarm` lets a test's
-time limit end a run.
+time pass. Commands also drive it from their own thread, but in real time (`cli/local/foreground.py`). With
+`processes=True` it starts the real daemons instead. `recording` is how tests see what a topology does. `callers_alarm`
+lets a test's time limit end a run.
 Before a cluster closes, an `ending` finishes the rows that exist nowhere else: `pushed_rows` and `row_drain`.
 
 Invariants

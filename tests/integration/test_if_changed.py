@@ -8,8 +8,8 @@ import sys
 import pytest
 
 from rainband import Client
-from rainband.cli.if_changed import make_fingerprint
 from rainband.cli.requirements import ListedRequirements
+from rainband.cli.submitting.if_changed import make_fingerprint
 from rainband.streams import StreamBuilder
 from rainband.supervisor.embedded import EmbeddedCluster, kill_process
 

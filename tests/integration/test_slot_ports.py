@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from rainband import Client
-from rainband.cli.daemons import announce
+from rainband.cli.commands.daemons import announce
 from rainband.config.settings import Config
 from rainband.errors import Refused, UsageError
 from rainband.records.placement import Assignment, Executor, Placement, Slot, TopologyStatus

@@ -28,7 +28,7 @@ SESSION, SESSION_S = "nimbus.zookeeper.session.secs", 4.0
 SETTINGS: dict[str, object] = {SESSION: SESSION_S, "nimbus.monitor.freq.secs": 0.5}
 CODE = """
 import sys
-from rainband.cli.daemons import log_to_stderr
+from rainband.cli.commands.daemons import log_to_stderr
 from rainband.config.settings import Config
 from rainband.errors import RainbandError
 from rainband.nimbus import service

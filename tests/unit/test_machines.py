@@ -10,7 +10,7 @@ import psutil
 import pytest
 
 import rainband
-from rainband.cli.daemons import announce
+from rainband.cli.commands.daemons import announce
 from rainband.cli.process import raise_open_file_limit
 from rainband.config.sources import read_settings
 from rainband.errors import InvalidConfig

@@ -16,7 +16,7 @@ from pyiceberg.types import StringType
 
 from kit.lakes import Delta, Iceberg, Task
 from rainband import RainbandError, UsageError
-from rainband.cli.staged import staged_command
+from rainband.cli.commands.staged import staged_command
 from rainband.sinks.lake import columns, iceberg, iceberg_snapshots
 from rainband.sinks.lake.table import CREATED
 

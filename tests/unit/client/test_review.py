@@ -9,8 +9,8 @@ from kit.clusters import word_count
 from rainband import LocalCluster, Tumbling
 from rainband.checkpoints.mapping import savepoint_of_positions
 from rainband.cli import options
+from rainband.cli.commands.state import key_parts
 from rainband.cli.main import run
-from rainband.cli.state import key_parts
 from rainband.client.review import review_deploy
 from rainband.client.savepoints import UNCHANGED, Adjustments
 from rainband.nimbus.deploys.admission import apply_reshape

@@ -7,8 +7,8 @@ from msgspec.structs import replace
 
 from kit.spool import Journal, SeekingSpool, Spool, Store, Work, chain
 from rainband import LocalCluster, Tumbling
-from rainband.cli.guarantees import report_guarantee
-from rainband.cli.output import DeployOutput
+from rainband.cli.submitting.guarantees import report_guarantee
+from rainband.cli.text.output import DeployOutput
 from rainband.client.previews import review_submit
 from rainband.client.savepoints import UNCHANGED
 from rainband.client.unacked_rows import describe_repeats

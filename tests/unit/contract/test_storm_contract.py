@@ -11,7 +11,7 @@ import pytest
 from kit.spool import LAST_STEPS, STYLES, Journal, Keep, ReliableSpool, SeekingSpool, Spool, Store, Work, chain
 from rainband import Bolt, LocalCluster, ManualBolt, ShellSpout, TopologyBuilder, Tumbling, WindowedBolt
 from rainband.aggregates import Count
-from rainband.cli.guarantees import guarantee_of
+from rainband.cli.submitting.guarantees import guarantee_of
 from rainband.errors import InvalidTopology
 from rainband.sources import IterableSpout
 from rainband.storm.streamparse import components as streamparse

@@ -6,8 +6,8 @@ import re
 import pytest
 
 from rainband import Bolt, Last, LocalCluster, ReliableSpout, Sink, State, TopologyBuilder, Tumbling, WindowedBolt
-from rainband.cli.deploy_checks import point_to_rollback, report_passed, roll_back
-from rainband.cli.guarantees import report_guarantee
+from rainband.cli.submitting.deploy_checks import point_to_rollback, report_passed, roll_back
+from rainband.cli.submitting.guarantees import report_guarantee
 from rainband.client.verification import watch
 from rainband.metrics import new_errors
 from rainband.streams import StreamBuilder

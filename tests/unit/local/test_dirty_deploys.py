@@ -7,8 +7,8 @@ import pytest
 
 from kit.background import SOURCE, STEP, WINDOW, add_dirty_job
 from rainband import LocalCluster, Sliding, TopologyBuilder
-from rainband.cli.dead_letters import advise_on_stored
-from rainband.cli.deploy_checks import point_to_rollback, report_passed, roll_back
+from rainband.cli.commands.dead_letters import advise_on_stored
+from rainband.cli.submitting.deploy_checks import point_to_rollback, report_passed, roll_back
 from rainband.client.verification import collect_shares, watch
 from rainband.sinks import PrintSink
 from rainband.sources import FileSpout, IterableSpout

@@ -8,8 +8,8 @@ import pytest
 
 from kit.background import only_clean
 from rainband import Bolt, LocalCluster, ReliableSpout, State, StatefulBolt, TopologyBuilder
-from rainband.cli.dead_letters import lines
-from rainband.cli.deploy_checks import point_to_rollback, report_passed
+from rainband.cli.commands.dead_letters import lines
+from rainband.cli.submitting.deploy_checks import point_to_rollback, report_passed
 from rainband.client.verification import watch
 from rainband.metrics import new_errors
 from rainband.metrics.causes import pattern_of

@@ -6,7 +6,7 @@ from itertools import pairwise
 import pytest
 
 from rainband import Bolt, LocalCluster, Sink, Spout, TopologyBuilder
-from rainband.cli.probe import lines
+from rainband.cli.commands.probe import lines
 from rainband.sources import IterableSpout
 from rainband.topology.probing import PATHS_MAX, paths_of
 from rainband.ui.prometheus import of_topology

@@ -8,8 +8,8 @@ from types import SimpleNamespace
 import pytest
 
 from rainband import Bolt, LocalCluster, ReliableSpout, Sink, State, TopologyBuilder, Tumbling, WindowedBolt
-from rainband.cli.dead_letters import list_letters, replay_letters
-from rainband.cli.deploy_checks import point_to_rollback
+from rainband.cli.commands.dead_letters import list_letters, replay_letters
+from rainband.cli.submitting.deploy_checks import point_to_rollback
 from rainband.metrics.new_errors import Blame, Deploy, fingerprints_of
 from rainband.nimbus.deploys.caused_letters import find_caused_letters
 from rainband.nimbus.deploys.window_repair import advise_repair, find_blame

@@ -4,8 +4,8 @@ import pytest
 
 from kit.background import background  # noqa: F401
 from rainband import Bolt, LocalCluster, Sink, TopologyBuilder
-from rainband.cli.failures import FirstErrors
-from rainband.cli.monitor_text import explanations
+from rainband.cli.text.failures import FirstErrors
+from rainband.cli.text.monitor_text import explanations
 from rainband.metrics.diagnosis import diagnose
 from rainband.metrics.health import with_health
 from rainband.metrics.row_safety import with_row_safety

@@ -21,7 +21,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from rainband.cli.letter_file import _choose_path
+from rainband.cli.local.letter_file import _choose_path
 from rainband.errors import InvalidTopology, Refused, UsageError
 from rainband.packaging import bundle, project
 from rainband.packaging.bundle import build_bundle, check_component, import_root, load_component, open_bundle, pack

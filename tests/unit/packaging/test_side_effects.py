@@ -4,7 +4,7 @@ import sys
 
 import pytest
 
-from rainband.cli.upload import print_left_behind
+from rainband.cli.submitting.upload import print_left_behind
 from rainband.packaging import userfile
 
 PARTS = """

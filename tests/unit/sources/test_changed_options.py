@@ -7,9 +7,9 @@ import pytest
 from kit.reading import Keep, keeping
 from rainband import UsageError
 from rainband.checkpoints.mapping import savepoint_of_positions
-from rainband.cli.deploy_checks import print_dry_run
-from rainband.cli.guarantees import report_guarantee
-from rainband.cli.output import DeployOutput
+from rainband.cli.submitting.deploy_checks import print_dry_run
+from rainband.cli.submitting.guarantees import report_guarantee
+from rainband.cli.text.output import DeployOutput
 from rainband.client.review import outcomes, review_deploy, without_predecessor
 from rainband.client.savepoints import Adjustments
 from rainband.sinks import SqlSink

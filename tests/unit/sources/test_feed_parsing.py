@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from rainband import TopologyBuilder, UsageError
-from rainband.cli.guarantees import guarantee_of
+from rainband.cli.submitting.guarantees import guarantee_of
 from rainband.sources import SocketSpout, SseSpout, WebSocketSpout
 from rainband.sources.feeds.event_stream import EventParser
 from rainband.sources.feeds.lines import LineCutter, TooLong

@@ -3,7 +3,7 @@
 import pytest
 
 from rainband import LocalCluster
-from rainband.cli.deploy_checks import report_passed
+from rainband.cli.submitting.deploy_checks import report_passed
 from rainband.sql import Query
 
 SCRIPT = """

@@ -7,9 +7,9 @@ import pytest
 
 from rainband import LocalCluster
 from rainband.cli import options
-from rainband.cli.failures import describe_error
 from rainband.cli.main import run
-from rainband.cli.monitor_text import explanations
+from rainband.cli.text.failures import describe_error
+from rainband.cli.text.monitor_text import explanations
 from rainband.records.heartbeats import ErrorRecord
 from rainband.sql import Query
 from rainband.topology.plan import Plan

@@ -6,7 +6,7 @@ import numpy as np
 import pyarrow as pa
 import pytest
 
-from rainband.cli.sql import LiveTable, _note
+from rainband.cli.commands.sql import LiveTable, _note
 from rainband.sql import Query
 from rainband.sql.database import connect
 from rainband.sql.plan import HASH, WEIGHT

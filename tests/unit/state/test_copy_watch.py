@@ -3,7 +3,7 @@
 import pytest
 
 from rainband import State, StatefulBolt
-from rainband.cli.monitor_text import explanations
+from rainband.cli.text.monitor_text import explanations
 from rainband.metrics.summary import component_statistics
 from rainband.records.heartbeats import TaskCount
 from rainband.records.statistics import Statistics

@@ -2,7 +2,7 @@
 
 import pytest
 
-from rainband.cli import doctor
+from rainband.cli.commands import doctor
 from rainband.config.settings import Config
 from rainband.messaging import sockets
 from rainband.nimbus import service

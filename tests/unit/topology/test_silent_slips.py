@@ -16,7 +16,7 @@ from rainband import (
     WindowedBolt,
     run_bolt,
 )
-from rainband.cli.guarantees import find_plain_bolts
+from rainband.cli.submitting.guarantees import find_plain_bolts
 from rainband.formats import Json
 from rainband.sinks import FileSink
 from rainband.sources import IterableSpout

@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from kit.clusters import WALL, beat, heartbeat, word_count
-from rainband.cli.timeline import fold_old_errors
+from rainband.cli.text.timeline import fold_old_errors
 from rainband.cluster.blobs import MemoryBlobs
 from rainband.cluster.event_store import KEPT_S, PER_KIND_MAX, EventStore
 from rainband.cluster.memory_store import MemoryStore

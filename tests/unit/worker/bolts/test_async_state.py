@@ -26,7 +26,7 @@ from rainband import (
     complete_topology,
     run_bolt,
 )
-from rainband.cli import monitor_text
+from rainband.cli.text import monitor_text
 from rainband.sources import IterableSpout
 from rainband.state.collections import ListTable
 from rainband.state.copy_watch import DraftWatch

@@ -16,8 +16,8 @@ from rainband import (
     WindowedBolt,
     drive_topology,
 )
-from rainband.cli.monitor_text import components
-from rainband.cli.stopped_line import FAILED_TUPLES_S, StoppedLine
+from rainband.cli.local.stopped_line import FAILED_TUPLES_S, StoppedLine
+from rainband.cli.text.monitor_text import components
 from rainband.errors import InvalidTopology, NotReached
 from rainband.sinks import SqlSink
 from rainband.sources import IterableSpout

@@ -7,8 +7,8 @@ from types import SimpleNamespace
 import pytest
 
 from rainband import Bolt, State, StatefulBolt, TopologyBuilder, Tumbling, WindowedBolt, run_topology
-from rainband.cli.dead_letters import advice_for_all
-from rainband.cli.failures import late_rows
+from rainband.cli.commands.dead_letters import advice_for_all
+from rainband.cli.text.failures import late_rows
 from rainband.local import LocalCluster
 from rainband.sources import GeneratedSpout, IterableSpout
 from rainband.worker.bolts.own_times import OwnTimeCheck, needs_time_check

@@ -15,8 +15,8 @@ import pytest
 from kit.http_errors import http_error
 from kit.timed_rows import CONFIG, timed_cluster
 from rainband import Bolt, InvalidTopology, State, StatefulBolt, TopologyContext, UsageError
-from rainband.cli.failures import FirstErrors
-from rainband.cli.stopped_line import StoppedLine, retry_times_s
+from rainband.cli.local.stopped_line import StoppedLine, retry_times_s
+from rainband.cli.text.failures import FirstErrors
 from rainband.error_kinds import ErrorKind, kind_of, outage_kind_of
 from rainband.errors import ValueRefused
 from rainband.legacy_texts import outage_kind_in, with_code

@@ -10,7 +10,7 @@ from functools import partial
 import pytest
 
 from rainband import Bolt, LocalCluster, TopologyBuilder
-from rainband.cli.profile import lines
+from rainband.cli.commands.profile import lines
 from rainband.client.profile import joined_profiles
 from rainband.records.questions import CurrentLogLevel, Profile, ProfiledStack
 from rainband.sources import IterableSpout

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from rainband import Bolt, LocalCluster, ManualBolt, Spout, TopologyBuilder, Tuple
-from rainband.cli.trace import lines
+from rainband.cli.commands.trace import lines
 from rainband.records.questions import Trace
 
 

@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from rainband import Bolt, LocalCluster, Spout, TopologyBuilder
-from rainband.cli.failures import side_notes
+from rainband.cli.text.failures import side_notes
 from rainband.client.review import review_deploy
 from rainband.client.savepoints import UNCHANGED
 from rainband.metrics.proofs import of_reports

@@ -1,0 +1,49 @@
+"""`rainband local`: its options and help. The steps are in `local_run.py`."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import click
+
+from rainband.cli import options
+from rainband.cli.from_storm import storm_options
+from rainband.cli.local.local_run import LocalOptions, run_locally
+from rainband.cli.requirements import requirements_options
+
+
+@click.command("local")
+@click.argument("target", metavar="FILE[:NAME]")
+@click.argument("arguments", metavar="[-- ARGS]", nargs=-1, type=click.UNPROCESSED)
+@options.workers_option
+@click.option("--processes", is_flag=True, help="Run real daemons and workers on loopback, not one process.")
+@click.option("--state", metavar="DIR", help="Keep state and positions here, and resume from them next time.")
+@click.option("--bounded", is_flag=True, help="Read each source to its current end, commit nothing, and exit.")
+@options.state_options
+@options.skip_unloadable_option
+@requirements_options
+@options.secrets_option
+@options.settings_options
+@options.timeout_option(None, "Stop after this time (default: when drained).")
+@options.for_option
+@options.json_option
+@options.verbose_option
+@storm_options
+def local_command(target: str, **given: Any) -> int:
+    """Run the topology NAME (default: topology) from FILE locally, until every spout has finished and nothing is
+    pending.
+
+    FILE may be a module, such as myapp.web. Ctrl-C stops it earlier. The exit code is 1 if rows were dead-lettered, or
+    if there were errors and the rows are not tracked. It is 6 if the topology was not drained in time.
+
+    ARGS are passed to a function, such as `def topology(path)`. They are not in sys.argv.
+
+    If FILE does not define NAME, the builder on which it calls run() is used.
+
+    FILE may also be a topology in a streamparse project, or a Flux file (.yaml).
+
+    With --state, the next run resumes after Ctrl-C or a crash. Its code may differ, as with submit --replace.
+
+    With --bounded, all windows close at the end of the input, and sinks write as usual.
+    """
+    return run_locally(target, LocalOptions(**given))

@@ -1,0 +1,68 @@
+"""`rainband token`: manage the tokens that give access to the web page from other machines."""
+
+from __future__ import annotations
+
+import click
+
+from rainband.cli import options
+from rainband.cli.text.output import print_json, print_note, print_result, print_text
+from rainband.config.options import LONGEST_S
+from rainband.errors import UsageError
+
+
+@click.command("token")
+@click.argument("action", type=click.Choice(["create", "list", "revoke"]))
+@click.option("--role", type=click.Choice(["read", "operate", "deploy", "query"]), default="read", show_default=True,
+              help="read: view only; operate: also control topologies; deploy: also edit flows; "
+                   "query: only query state.")  # fmt: skip
+@click.option("--name", metavar="NAME", help="Name of the token in the audit log (default: its role).")
+@click.option("--expires", "valid_s", type=options.Duration(click.FloatRange(1, LONGEST_S)), metavar="DURATION",
+              help="How long the token is valid, such as 12h or 90d (default: until it is revoked).")  # fmt: skip
+@click.option("--user-header", default="", metavar="HEADER",
+              help="The token is for a login proxy, which names the user in this header.")  # fmt: skip
+@options.settings_options
+@options.json_option
+@options.traceback_option
+def token_command(
+    action: str,
+    role: str,
+    name: str | None,
+    valid_s: float | None,
+    user_header: str,
+    config_file: str | None,
+    settings: tuple[str, ...],
+    as_json: bool,
+) -> None:
+    """Create, list or revoke tokens for the web UI and the REST API. Other machines need one to use them.
+
+    A new token is printed only once, because only its hash is stored in ui.tokens.file.
+    """
+    from rainband.config.sources import expand_home
+    from rainband.ui.access import Role
+    from rainband.ui.tokens import TokenFile
+
+    config = options.load_config(config_file, settings)
+    tokens = TokenFile(expand_home(config["ui.tokens.file"]))
+    if action == "create":
+        token = tokens.create(name or role, Role(role), valid_s, user_header)
+        if as_json:
+            print_json({"name": name or role, "role": role, "token": token})
+        else:
+            print_text(token)
+            print_note("in a browser, enter it as the password, with any user name; it will not be shown again")
+    elif action == "revoke":
+        if name is None:
+            raise UsageError("which token?", "Pass its --name; rainband token list shows the names")
+        tokens.revoke(name)
+        print_result(as_json, {"name": name, "done": "revoked"}, f"{name} revoked")
+    else:
+        for stored in tokens.read():
+            found: dict[str, object] = {"name": stored.name, "role": stored.role.value}
+            text = f"{stored.name} {stored.role}"
+            if stored.user_header:
+                found["user_header"] = stored.user_header
+                text += f", for a proxy that sets {stored.user_header}"
+            if stored.expires_at is not None:
+                found["expires_at"] = stored.expires_at
+                text += f", {'expired' if tokens.has_expired(stored) else 'expires'} at {stored.expiry}"
+            print_result(as_json, found, text)

@@ -1,0 +1,117 @@
+"""Commands that show and undo deploys: `versions` and `rollback`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import click
+
+from rainband.cli import options
+from rainband.cli.submitting.deploy_checks import announce_status, print_dry_run, print_review
+from rainband.cli.submitting.loading import TIMEOUT_HELP, wait_for_workers
+from rainband.cli.submitting.shutdowns import ShutdownWatch
+from rainband.cli.text.output import DeployOutput, format_table, keeping_warnings, print_json, print_note, print_text
+from rainband.errors import Refused
+
+if TYPE_CHECKING:
+    from rainband.client.client import Client
+
+
+@click.command("versions")
+@click.argument("name")
+@options.cluster_options
+@options.json_option
+@options.traceback_option
+def versions_command(name: str, client: Client, as_json: bool) -> None:
+    """Show the running version of topology NAME, and the earlier ones that rollback can return to."""
+    from rainband.client.review import moment
+
+    running = client.topology(name)
+    found, lineage = running.versions(), running.lineage()
+    if as_json:
+        ids = {"lineage": lineage.id, "parent_lineage": lineage.parent} if lineage is not None else {}
+        print_json({"name": name, "versions": found, **ids})
+        return
+    rows = [
+        (
+            one.number, moment(one.started_at), "running" if one.ended_at is None else moment(one.ended_at),
+            one.code[:12], "kept" * one.has_savepoint, f"rollback to {one.rollback_to}" * bool(one.rollback_to),
+        )
+        for one in found
+    ]  # fmt: skip
+    print_text(format_table(rows, ("version", "started", "ended", "code", "savepoint", "note")))
+    if lineage is not None:
+        print_note(f"lineage {lineage.id}" + (f", branched from {lineage.parent}" if lineage.parent else ""))
+
+
+@click.command("rollback")
+@click.argument("name")
+@click.option("--to", type=int, metavar="VERSION", help="The version to roll back to (default: the previous one).")
+@click.option("--with-state", is_flag=True, help="Also restore the state and positions that it ended with.")
+@options.dry_run_option
+@options.inactive_option
+@options.state_options
+@options.from_last_checkpoint_option
+@options.wait_option
+@options.cluster_options
+@options.timeout_option(None, TIMEOUT_HELP)
+@options.json_option
+@options.traceback_option
+def rollback_command(
+    name: str,
+    to: int | None,
+    with_state: bool,
+    dry_run: bool,
+    inactive: bool,
+    drop_state: tuple[str, ...],
+    rename_state: tuple[str, ...],
+    from_last_checkpoint: bool,
+    wait_s: float | None,
+    client: Client,
+    timeout_s: float | None,
+    as_json: bool,
+) -> int:
+    """Roll topology NAME back to the code and settings of an earlier version, keeping the current state.
+
+    With --with-state, all rows since that version ended are read again, and sinks repeat their results. A rollback
+    creates a new version, so a second rollback undoes it. It also resumes a paused topology, unless you add --inactive.
+    """
+    from rainband.client.previews import review_rollback, try_loading
+    from rainband.client.review import moment
+    from rainband.client.savepoints import Adjustments
+
+    running = client.topology(name)
+    control = running._control
+    output = DeployOutput(as_json)
+    renamed = options.parse_renames(rename_state)
+    adjustments = Adjustments(drop_state, renamed, from_last_checkpoint=from_last_checkpoint)
+    review, kept = review_rollback(control, running.name, to, adjustments, with_state=with_state, is_dry_run=dry_run)
+    number = kept.version.number
+    since = moment(kept.version.ended_at or 0.0)
+    state = f"the state and positions of {since}" if with_state else "the current state and positions"
+    document: dict[str, object] = {"name": name, "rollback_to": number, "with_state": with_state}
+    if dry_run:
+        if not review.refused:
+            try_loading(control, kept.plan, None, review)
+        output.report(f"would run the code of version {number} again, with {state}")
+        document |= print_dry_run(name, review, output)
+    else:
+        document |= print_review(name, review, output)
+        was = running.summary().status
+        shutdowns = ShutdownWatch(running)
+        with keeping_warnings(output.warnings), output.printing_log():
+            running.rollback(
+                number, with_state=with_state, wait_s=wait_s, drop_state=drop_state, rename_state=renamed,
+                active=not inactive, from_last_checkpoint=from_last_checkpoint,
+            )  # fmt: skip
+            output.report(f"{name} is running the code of version {number} again, with {state}")
+            tables = running.table_notes() if with_state else []
+            for line in tables:
+                output.note(line)
+            announce_status(was, inactive, name, output)
+            wait_for_workers(running, timeout_s, output.warn, output.note, output.announced)
+        output.warnings += shutdowns.report(output.note, timeout_s)
+        document |= {"done": "rolled back", "version": running.versions()[-1].number, "tables": tables}
+    if as_json:
+        print_json({**document, "repeats": review.repeats, "warnings": output.warnings})
+    return Refused.exit_code if dry_run and review.refused else 0

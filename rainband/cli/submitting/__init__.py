@@ -1,0 +1,1 @@
+"""Puts a job on a cluster, and reports on the deploy. `steps` calls the other modules in turn."""

@@ -1,0 +1,103 @@
+"""Whoever adds workers is told what else is needed."""
+
+import re
+
+import pytest
+
+from kit.pages import DOCS, blocks_of
+from rainband.cli.commands import sql
+from rainband.cli.local import local_run
+from rainband.cli.local.one_core import with_core_note
+from rainband.records.statistics import Statistics, WorkerLoad
+from rainband.sources import FileSpout
+from rainband.sql import Query
+from rainband.streams import StreamBuilder
+from rainband.topology.scaling_advice import warn_of_single_tasks
+
+
+def warn_of_stream(workers, steps=1, sources=1):
+    builder = StreamBuilder("shop", {"topology.workers": workers}, parallelism=steps)
+    builder.source(FileSpout("in", outputs=["item"], follow=True), parallelism=sources).key_by("item").count().print()
+    return warn_of_single_tasks(builder.create_topology().plan)
+
+
+def warn_of_query(workers, steps=1, sources=1):
+    script = f"""SET topology.workers = {workers}; SET parallelism = {steps};
+        CREATE TABLE orders (item TEXT) WITH (connector = 'file', path = 'in', follow = true, parallelism = {sources});
+        SELECT item FROM orders"""
+    return warn_of_single_tasks(Query(script).topology().plan)
+
+
+def test_a_stream_with_single_tasks_gets_the_line_to_write():
+    (warning,) = warn_of_stream(3)
+    assert "StreamBuilder(..., parallelism=3)" in warning
+    assert warn_of_stream(3, sources=3) == [warning]
+    assert warn_of_stream(1) == warn_of_stream(3, steps=3) == []
+
+
+@pytest.mark.slow
+def test_a_query_is_told_to_divide_its_sources():
+    assert re.search("Add parallelism = 2 to the WITH options .* SET parallelism = 2", *warn_of_query(2))
+    (warning,) = warn_of_query(2, steps=2)
+    assert "WITH options" in warning
+    assert "SET" not in warning
+    assert warn_of_query(1) == warn_of_query(2, steps=2, sources=2) == []
+
+
+@pytest.mark.slow
+def test_the_examples_of_the_guide_divide_all_their_work(tmp_path, monkeypatch):
+    stream, query = [block.text for block in blocks_of((DOCS / "operate/scale.md").read_text()) if block.title]
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "orders").mkdir()
+    (tmp_path / "orders/part-0.jsonl").write_text('{"item": "tea", "cents": 300}\n')
+    exec(stream.replace("builder.run()", ""), names := {})
+    for plan in names["builder"].create_topology().plan, Query(query).topology().plan:
+        assert (plan.workers, warn_of_single_tasks(plan)) == (2, [])
+
+
+@pytest.mark.parametrize(("uptime_s", "load", "count"), [(5.0, 0.4, 1), (5.0, 0.05, 0), (1.0, 0.5, 0)])
+def test_only_a_busy_local_run_gets_one_note(uptime_s, load, count):
+    notes = []
+    reports = []
+    report = with_core_note(reports.append, notes.append, "run: rainband local job.py --processes")
+    loads = WorkerLoad("h", 1, loop=load), WorkerLoad("h", 2, loop=load)
+    for _ in range(2):
+        report(Statistics("shop", uptime_s=uptime_s, worker_loads=loads))
+    assert [note.endswith("run: rainband local job.py --processes") for note in notes] == [True] * count
+    assert len(reports) == 2
+
+
+def test_the_advice_for_a_local_run_keeps_its_options(monkeypatch):
+    assert local_run.advise_processes("job.py", local_run.LocalOptions(bounded=True)) == "add --processes"
+    with_state = local_run.LocalOptions(state="saved", arguments=("in put",))
+    assert local_run.advise_processes("job.py", with_state).endswith("rainband submit job.py -- 'in put'")
+    monkeypatch.setattr("sys.argv", ["my job.py"])
+    advice = local_run.advise_processes(object(), local_run.LocalOptions(for_s=60))
+    assert advice == "run: rainband local 'my job.py' --processes --for 60"
+
+
+@pytest.mark.parametrize(("state", "command"), [(None, "local job.py --processes"), ("saved", "submit job.py")])
+def test_the_advice_for_a_script_keeps_its_arguments(monkeypatch, state, command):
+    monkeypatch.setattr("sys.argv", ["job.py", "--input", "big orders"])
+    advice = local_run.advise_processes(object(), local_run.LocalOptions(state=state))
+    assert advice.startswith("take the script's arguments with def topology(args), then run: ")
+    assert advice.endswith(f"rainband {command} -- --input 'big orders'")
+
+
+def test_the_advice_for_a_query_keeps_its_tasks_and_options():
+    flags = [("-n", 2), ("--secrets", "keys"), ("--config", None)]
+    command = "rainband local {} --processes -n 2 --secrets keys"
+    assert sql.advise_processes("totals.sql", None, flags) == f"run: {command.format('totals.sql')}"
+    assert sql.advise_processes("SELECT 1", 2, flags) == (
+        f"save the query as FILE.sql, then put SET parallelism = 2; in the file, then run: {command.format('FILE.sql')}"
+    )
+
+
+@pytest.mark.parametrize(("state", "advice"), [(None, "add --processes"), ("saved", "rainband up --state DIR")])
+def test_the_warning_about_one_process_advises_what_the_run_supports(state, advice):
+    builder = StreamBuilder("shop")
+    builder.source(["rain"]).print()
+    options = local_run.LocalOptions(workers=2, state=state)
+    topology, warnings = local_run.prepare_topology(builder.create_topology(), options)
+    assert advice in warnings[-1]
+    assert not local_run.needs_core_note(topology, options, warnings)
