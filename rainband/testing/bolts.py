@@ -29,7 +29,7 @@ from rainband.topology.components import WAITING_RUNTIME, Bolt, Spout, operator_
 from rainband.topology.declared import Declaration, DeclaredComponent, Snapshot, Subscription
 from rainband.topology.event_times import EventTime
 from rainband.topology.graph import Topology
-from rainband.topology.plan import StreamPlan
+from rainband.topology.plan import REPORTS_ONLY, StreamPlan
 from rainband.topology.sources import FixedRows
 from rainband.topology.streams import DEFAULT
 
@@ -205,7 +205,7 @@ def declare_component(
     """A component that is never copied or pickled."""
     snapshot = Snapshot(original, b"", "")
     type_name = f"{type(original).__module__}:{type(original).__qualname__}"
-    guarantee = inspection.REPORTS_ONLY if kind == "spout" else ""
+    guarantee = REPORTS_ONLY if kind == "spout" else ""
     return DeclaredComponent(
         name, kind, snapshot, streams, 1, None, {}, type_name, guarantee, True, ticks, subscriptions
     )

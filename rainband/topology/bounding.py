@@ -7,9 +7,9 @@ from typing import Any
 
 from rainband.errors import InvalidTopology, UsageError
 from rainband.topology import snapshot
+from rainband.topology.class_code import never_finishes
 from rainband.topology.components import overrides
 from rainband.topology.declared import DeclaredComponent
-from rainband.topology.inspection import never_finishes
 
 OWN_COPY = "Give it a method bounded(self, rows_max) that returns a spout for such a run"
 

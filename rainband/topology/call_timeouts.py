@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any
 
@@ -19,17 +19,6 @@ def call_timeout_of(bolt: Any) -> float | None:
     """The bolt's timeout in seconds, if it has one."""
     value = call_option_of(bolt, CALL_TIMEOUT)
     return None if fix_for(CALL_TIMEOUT, value) else float(value)
-
-
-def problems_of_call_timeout(bolt: Any) -> Iterator[str]:
-    """Why the bolt cannot have its timeout, with the fix."""
-    value = call_option_of(bolt, CALL_TIMEOUT, to_validate=True)
-    if value is None:
-        return
-    if fix := fix_for(CALL_TIMEOUT, value):
-        yield f"{CALL_TIMEOUT} is {value!r:.40}: use {fix}"
-    elif not has_async_calls(bolt):
-        yield f"it has {CALL_TIMEOUT}, but {NOT_ASYNC}. {NOT_ASYNC_FIX}"
 
 
 def has_async_calls(bolt: Any) -> bool:

@@ -11,6 +11,8 @@ from itertools import pairwise
 from types import CodeType, FunctionType
 from typing import Any, NamedTuple
 
+from rainband.topology import components
+
 EXITS = ("RETURN_", "RAISE_")
 
 
@@ -133,3 +135,11 @@ def _operations_of(code: CodeType) -> Iterator[Operation]:
             jumps = instruction.opcode in dis.hasjrel and argument > offset
             effect = dis.stack_effect(instruction.opcode, instruction.arg, jump=jumps)
             yield Operation(name, argument, offset, effect, target=argument if jumps else 0)
+
+
+def never_finishes(kind: type) -> bool:
+    """Whether no method of a spout's class mentions `finish`."""
+    owners = [owner for owner in kind.__mro__ if owner.__module__ != components.__name__]
+    members = [inspect.unwrap(value) for owner in owners for value in vars(owner).values() if inspect.isfunction(value)]
+    codes = codes_of([member for member in members if inspect.isfunction(member)])
+    return not any("finish" in code.co_names for code in codes)

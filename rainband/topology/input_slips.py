@@ -5,12 +5,16 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from rainband.topology.components import Sink
 from rainband.topology.declared import Declaration
 from rainband.topology.event_times import EventTime
+from rainband.topology.finals import FINAL
 from rainband.topology.slips import user_classes, warning_for
+
+if TYPE_CHECKING:
+    from rainband.topology.plan import Plan
 
 YEAR_DIRECTIVES = frozenset("YyGcxDF")
 
@@ -47,3 +51,20 @@ def _find_slips(spout: Any, declaration: Declaration) -> Iterator[tuple[str, str
                 "without end. Write to a place that the spout does not read"
             )
             yield "own-output", text
+
+
+def warnings_of_finals(declaration: Declaration, plan: Plan) -> Iterator[str]:
+    """A warning for each aggregate with `final()` that reads a source which cannot end."""
+    spouts = {
+        declared.id: declared.snapshot.original for declared in declaration.components if declared.kind == "spout"
+    }
+    for aggregate in plan.components.values():
+        if FINAL not in aggregate.layout:
+            continue
+        above = [name for name in spouts if aggregate.id in plan.downstream(name)]
+        if endless := [name for name in above if getattr(spouts[name], "_is_endless", False)]:
+            yield (
+                f"final() of '{aggregate.id}' will emit nothing, because the source '{endless[0]}' never ends. The "
+                "totals are kept in its state. For regular results, use a window instead, such as "
+                "key_by(...).window(Tumbling(60), lateness_s=0).count()"
+            )

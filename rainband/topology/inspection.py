@@ -15,11 +15,10 @@ from types import CodeType
 from typing import Any
 
 from rainband.topology import components
-from rainband.topology.call_timeouts import problems_of_call_timeout
-from rainband.topology.class_code import codes_of
+from rainband.topology.call_timeouts import NOT_ASYNC, NOT_ASYNC_FIX, has_async_calls
+from rainband.topology.callbacks import callback_names, is_async, runtime_names
 from rainband.topology.components import (
     Component,
-    ManualBolt,
     ReliableSpout,
     Spout,
     StatefulBolt,
@@ -28,6 +27,8 @@ from rainband.topology.components import (
 )
 from rainband.topology.event_times import field_of
 from rainband.topology.failure_hooks import failure_hooks, lacks_hook
+from rainband.topology.plan import OWN_FAIL, REPLAYS, REPORTS_ONLY, UNTRACKED
+from rainband.topology.retry_policy import CALL_TIMEOUT, call_option_of, fix_for
 from rainband.topology.row_times import accepts
 from rainband.topology.state import declarations_of
 from rainband.topology.stateful import awaits, is_duration
@@ -45,11 +46,6 @@ ARGUMENTS = {
     "write": ("tups", "batch"),
 }
 BUILDERS = ("list", "tuple", "dict", "set", "frozenset", "str", "bytes", "int", "float", "bool", "sorted", "len", "sum")
-
-REPLAYS = "replays"
-OWN_FAIL = "own fail()"
-REPORTS_ONLY = "reports only"
-UNTRACKED = "untracked"
 
 
 def problems_of_kind(component: object, wanted: type[Component]) -> list[str]:
@@ -84,24 +80,6 @@ def problems_of(component: Component) -> list[str]:
         if lacks_hook(component):
             found.append("it has after_failure_on, but no hook: define after_failure(self, error)")
     return found
-
-
-def callback_names(component: object) -> tuple[str, ...]:
-    """The callbacks that a component of this kind can have."""
-    if isinstance(component, ReliableSpout):
-        return components.SPOUT_CALLBACKS
-    if isinstance(component, Spout):
-        return tuple([name for name in components.SPOUT_CALLBACKS if name not in ("position", "seek")])
-    if isinstance(component, components.Sink):
-        return components.BOLT_CALLBACKS
-    return tuple([name for name in components.BOLT_CALLBACKS if name != "write"])
-
-
-def runtime_names(component: object) -> tuple[str, ...]:
-    """The names that the runtime binds to a component of this kind."""
-    if isinstance(component, Spout):
-        return components.SPOUT_RUNTIME
-    return components.MANUAL_RUNTIME if isinstance(component, ManualBolt) else components.BOLT_RUNTIME
 
 
 def _hidden_names(component: Component) -> Iterator[str]:
@@ -200,14 +178,6 @@ def _problems_of_settings(component: Component) -> Iterator[str]:
                 yield f"{name} is {value!r:.40}: use a number of seconds of at least 0"
 
 
-def is_async(component: object) -> bool:
-    """Whether any callback is `async def`."""
-    if awaits(component):
-        return True
-    names = (name for name in callback_names(component) if overrides(component, name))
-    return any(inspect.iscoroutinefunction(inspect.unwrap(getattr(component, name))) for name in names)
-
-
 def guarantee_of(spout: Spout) -> str:
     """What a spout does with failed messages, as far as its class shows."""
     if isinstance(spout, ReliableSpout):
@@ -228,14 +198,6 @@ def _emits_untracked_only(kind: type) -> bool:
             if tree is not None:
                 given += list(_message_ids(tree))
     return bool(given) and all(isinstance(value, ast.Constant) and value.value is None for value in given)
-
-
-def never_finishes(kind: type) -> bool:
-    """Whether no method of a spout's class mentions `finish`."""
-    owners = [owner for owner in kind.__mro__ if owner.__module__ != components.__name__]
-    members = [inspect.unwrap(value) for owner in owners for value in vars(owner).values() if inspect.isfunction(value)]
-    codes = codes_of([member for member in members if inspect.isfunction(member)])
-    return not any("finish" in code.co_names for code in codes)
 
 
 def _message_ids(tree: ast.AST) -> Iterator[ast.expr]:
@@ -333,3 +295,14 @@ def _parse(function: Any) -> ast.AST | None:
     first = parsed.body[0] if parsed.body else None
     edited = getattr(first, "name", None) != function.__name__  # the file has changed since it was imported
     return first if isinstance(first, (ast.FunctionDef, ast.AsyncFunctionDef)) and not edited else None
+
+
+def problems_of_call_timeout(bolt: Any) -> Iterator[str]:
+    """Why the bolt cannot have its timeout, with the fix."""
+    value = call_option_of(bolt, CALL_TIMEOUT, to_validate=True)
+    if value is None:
+        return
+    if fix := fix_for(CALL_TIMEOUT, value):
+        yield f"{CALL_TIMEOUT} is {value!r:.40}: use {fix}"
+    elif not has_async_calls(bolt):
+        yield f"it has {CALL_TIMEOUT}, but {NOT_ASYNC}. {NOT_ASYNC_FIX}"

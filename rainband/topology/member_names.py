@@ -6,8 +6,8 @@ import inspect
 import re
 from difflib import get_close_matches
 
+from rainband.topology.callbacks import runtime_names
 from rainband.topology.components import WAITING_RUNTIME
-from rainband.topology.inspection import runtime_names
 from rainband.topology.stateful import OTHER_CALLBACKS
 
 SIMILARITY_MIN = 0.85  # which allows one typo in a name of seven letters

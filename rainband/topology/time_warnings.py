@@ -13,7 +13,8 @@ from rainband.topology.declared import Declaration, DeclaredComponent
 from rainband.topology.plan import ComponentPlan, Plan
 from rainband.topology.retry_order import readers_of
 from rainband.topology.slips import may_backdate, user_classes, warning_for
-from rainband.topology.stateful import awaits, gets_event_times, side_inputs_of
+from rainband.topology.state_problems import gets_event_times
+from rainband.topology.stateful import awaits, side_inputs_of
 
 UNSORTED_TIMERS = (
     "it has event-time timers, but executes tuples as they arrive. On a backlog, later tuples run before a timer that "
