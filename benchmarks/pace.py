@@ -17,7 +17,7 @@ from benchmarks.results import Result, WrongCount
 from benchmarks.simulated_hosts import Supervisor, listening_ports, run
 from kit.zookeeper import ensemble
 from rainband.packaging.bundle import load_topology
-from rainband.topology.pace import FASTEST_S
+from rainband.topology.rules.pace import FASTEST_S
 
 SUPERVISORS, SLOTS = 5, 10
 COUNTS = (1, 50)

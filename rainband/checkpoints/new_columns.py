@@ -13,8 +13,8 @@ from hashlib import sha256
 
 import msgspec
 
-from rainband.topology.following import components_above
 from rainband.topology.plan import ComponentPlan, Plan
+from rainband.topology.rules.following import components_above
 
 GROWTH = "growth"  # the entry of a layout that has a `Growth` as JSON. It is not compared
 CONTENT, QUERY = "content", "query"  # the entries that new columns change

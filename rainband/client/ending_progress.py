@@ -8,9 +8,14 @@ from collections.abc import Callable, Collection
 from rainband.client.blobs import Control, expect
 from rainband.records.requests import GetStatistics, GetTopology
 from rainband.records.statistics import Statistics, TopologySummary
-from rainband.topology.confirmed_rows import count_lost_now, count_unfinished, find_dropped_bolts, find_early_spouts
-from rainband.topology.ending_messages import describe_cost, describe_finishing
 from rainband.topology.plan import Plan
+from rainband.topology.rules.confirmed_rows import (
+    count_lost_now,
+    count_unfinished,
+    find_dropped_bolts,
+    find_early_spouts,
+)
+from rainband.topology.rules.ending_messages import describe_cost, describe_finishing
 
 FIRST_REPORT_S = 3.0  # a job without a backlog has ended by then
 REPORT_S = 10.0

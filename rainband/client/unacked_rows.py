@@ -12,7 +12,7 @@ from collections.abc import Callable
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.statistics import Statistics
 from rainband.topology.plan import Plan
-from rainband.topology.spout_acks import spouts_awaiting_processing
+from rainband.topology.rules.spout_acks import spouts_awaiting_processing
 
 
 def count_unacked(savepoint: Checkpoint, plan: Plan, get_statistics: Callable[[], Statistics]) -> dict[str, int]:

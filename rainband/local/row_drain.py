@@ -17,9 +17,9 @@ from rainband.local.ending import Ending, Observation
 from rainband.local.engine import Engine
 from rainband.local.last_rows import Closing, find_staging_sinks, run_ending
 from rainband.records.statistics import Statistics
-from rainband.topology.confirmed_rows import count_lost_now
 from rainband.topology.plan import Plan
-from rainband.topology.row_progress import Progress
+from rainband.topology.rules.confirmed_rows import count_lost_now
+from rainband.topology.rules.row_progress import Progress
 
 if TYPE_CHECKING:
     from rainband.local.cluster import LocalCluster

@@ -8,7 +8,7 @@ from typing import Any
 
 from rainband.state.drafts import Drafts
 from rainband.state.tables import Table, ValueTable
-from rainband.topology.slips import user_classes
+from rainband.topology.checks.slips import user_classes
 
 BUSY_MIN_S = 0.2  # shorter observations prove nothing
 PERIOD_MAX_S = 5.0

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
+from rainband.topology.checks.slips import user_classes, warning_for
+from rainband.topology.checks.time_warnings import has_chosen_order
 from rainband.topology.components import StatefulBolt, operator_of, overrides
-from rainband.topology.slips import user_classes, warning_for
 from rainband.topology.stateful import awaits
-from rainband.topology.time_warnings import has_chosen_order
 
 WAIT_LONGER: Final = "Raise lateness_s, or the idle_s of a source that was silent"
 MISSED_WINDOWS: Final = (

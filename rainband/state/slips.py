@@ -1,4 +1,4 @@
-"""Notices slips of a stateful bolt that show only while it runs. See rainband/topology/slips.py for the others."""
+"""Notices slips of a stateful bolt that show only while it runs. See topology/checks/slips.py for the others."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from operator import is_
 from rainband.clock import to_seconds
 from rainband.errors import closest
 from rainband.state.scope import Scope
-from rainband.topology.advice import DECLARE_STATE, names_in
-from rainband.topology.slips import user_classes, warning_for
+from rainband.topology.checks.advice import DECLARE_STATE, names_in
+from rainband.topology.checks.slips import user_classes, warning_for
 from rainband.topology.state import StateDeclaration
 from rainband.topology.tuples import Tuple
 

@@ -10,7 +10,7 @@ from rainband.state.forms import form_of
 from rainband.state.in_place import InPlaceTable
 from rainband.state.tables import Table, ValueTable
 from rainband.state.values import DEPTH_MAX, copied, copy_of, is_constant
-from rainband.topology.slips import user_classes, warning_for
+from rainband.topology.checks.slips import user_classes, warning_for
 
 FIRST_BUDGET = 20_000  # parts of values that may be visited
 BUDGET_PER_S = 1000  # which takes about a millisecond

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from rainband.streams.steps import BOLT_OPTIONS, Head, Step
-from rainband.topology.slips import CALL_OPTIONS, warnings_of_callable
+from rainband.topology.checks.slips import CALL_OPTIONS, warnings_of_callable
 
 
 def warnings_of_attributes(steps: Sequence[Step]) -> Iterator[str]:

@@ -1,4 +1,4 @@
-"""Says for each stage what the plan may do with its tasks to keep the order of rows: see topology/following.py. Pure.
+"""Says for each stage what the plan may do with its tasks to keep the order of rows: see rules/following.py. Pure.
 
 A step keeps its tasks, with one exception. `Order.STRICT` promises that elements arrive in the order of their source,
 so the steps before it do not take the builder's parallelism. For `map_with_state`, that also holds through `enrich`.

@@ -10,10 +10,10 @@ from rainband.errors import InvalidTopology, did_you_mean
 from rainband.groupings.specs import ALL, FIELDS, GLOBAL, SHUFFLE
 from rainband.keyword_hints import format_as_list
 from rainband.models import values_by_field
+from rainband.topology.checks.inspection import problems_of_event_time
 from rainband.topology.components import StatefulBolt
 from rainband.topology.declared import Subscription
 from rainband.topology.event_times import EventTime, field_of
-from rainband.topology.inspection import problems_of_event_time
 from rainband.topology.streams import DEFAULT
 
 Dated = str | EventTime | Callable[..., object] | None

@@ -23,8 +23,8 @@ from rainband.testing.completion import (
     wait,
     wirings_of,
 )
-from rainband.topology import inspection
 from rainband.topology.builder import streams_of
+from rainband.topology.checks import inspection
 from rainband.topology.components import WAITING_RUNTIME, Bolt, Spout, operator_of, overrides
 from rainband.topology.declared import Declaration, DeclaredComponent, Snapshot, Subscription
 from rainband.topology.event_times import EventTime

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from rainband.topology.declared import Declaration, DeclaredComponent
 from rainband.topology.graph import Topology, with_name
-from rainband.topology.row_order import find_needs
+from rainband.topology.rules.row_order import find_needs
 
 if TYPE_CHECKING:
     from rainband.topology.builder import TopologyBuilder

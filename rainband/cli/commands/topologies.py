@@ -197,8 +197,8 @@ def rebalance_command(
     """
     from rainband.legacy_texts import rebalance_outcome_of
     from rainband.records.statistics import CUT_SHORT, RebalanceOutcome
+    from rainband.topology.checks.scaling_advice import warn_of_single_tasks
     from rainband.topology.plan import Plan
-    from rainband.topology.scaling_advice import warn_of_single_tasks
 
     clock = SystemClock()
     began = clock.now()
@@ -233,7 +233,7 @@ def side_effects(earlier: Statistics, moved: Collection[str], plan: Plan) -> Ite
     """What may change the results, now that these components have `moved` or have more tasks."""
     from rainband.checkpoints.source_changes import read_ahead_warnings
     from rainband.client.running import positioned
-    from rainband.topology.order_warnings import describe_new_breaks
+    from rainband.topology.checks.order_warnings import describe_new_breaks
 
     for name in sorted(earlier.components):
         if name not in moved:

@@ -22,8 +22,8 @@ if TYPE_CHECKING:
 
 def with_letter_file(topology: Topology) -> Topology:
     """Return a topology that saves those dead letters, if it has such a source. The first one creates the file."""
-    from rainband.topology.confirmed_rows import bolts_below
     from rainband.topology.plan import LetterFile
+    from rainband.topology.rules.confirmed_rows import bolts_below
 
     spouts = [name for name in topology.plan.components if _forgets_rows(topology, name)]
     if not spouts:
@@ -56,7 +56,7 @@ def describe_letter_file(topology: Topology) -> str:
 
 
 def _forgets_rows(topology: Topology, name: str) -> bool:
-    from rainband.topology.row_release import When, choose_release
+    from rainband.topology.rules.row_release import When, choose_release
 
     if topology.plan.components[name].kind != "spout":
         return False

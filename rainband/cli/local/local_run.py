@@ -216,7 +216,7 @@ def warn_of_one_process(target: str | Topology, options: LocalOptions, workers: 
 
 def prepare_topology(target: str | Topology, options: LocalOptions) -> tuple[Topology, tuple[str, ...]]:
     """Load the topology, apply the options, and print its warnings. Returns those too, for --json."""
-    from rainband.topology.scaling_advice import warn_of_single_tasks
+    from rainband.topology.checks.scaling_advice import warn_of_single_tasks
 
     settings = topology_settings(options.config_file, options.settings, options.workers)
     warnings: list[str] = []

@@ -33,8 +33,8 @@ class LastRows:
     """
 
     def __init__(self, plan: Plan, keeps_state: bool, remedy: str, deadline: ExitDeadline) -> None:
-        from rainband.topology.confirmed_rows import confirming_spouts, losing_spouts
-        from rainband.topology.row_release import choose_release
+        from rainband.topology.rules.confirmed_rows import confirming_spouts, losing_spouts
+        from rainband.topology.rules.row_release import choose_release
 
         if not keeps_state:
             plan = replace(plan, is_transient=True)  # as the cluster will run it
@@ -76,7 +76,7 @@ class LastRows:
     def describe_outage_risks(self) -> dict[str, str]:
         """Return what the notice of an outage must add, by the bolts and sinks in which confirmed rows wait."""
         from rainband.metrics.row_safety import LOST_WITH_RUN
-        from rainband.topology.confirmed_rows import bolts_at_risk
+        from rainband.topology.rules.confirmed_rows import bolts_at_risk
 
         risk = f"{LOST_WITH_RUN} To keep such rows, {self.remedy}."
         return {bolt: risk for spout in self.losing for bolt in bolts_at_risk(self.plan, spout)}
@@ -89,7 +89,7 @@ class LastRows:
         from rainband.local.cluster import FINISH_S
         from rainband.local.pushed_rows import finish_pushed_rows
         from rainband.local.row_drain import finish_confirmed_rows
-        from rainband.topology.ending_messages import describe_dropped
+        from rainband.topology.rules.ending_messages import describe_dropped
 
         if not cluster._take_confirming() or (was_drained and not self.commits):
             return
@@ -120,7 +120,7 @@ class LastRows:
                 note(f"warning: {self.warning}")
 
     def _report(self, note: Callable[[str], None], rest: Remainder) -> None:
-        from rainband.topology.ending_messages import describe_cost, describe_finishing
+        from rainband.topology.rules.ending_messages import describe_cost, describe_finishing
 
         self._rows_left = rest.lost
         self.deadline.note_progress()
@@ -141,8 +141,8 @@ def is_writing(engine: Engine) -> bool:
 
 def describe_loss(engine: Engine) -> str:
     """Return how many rows a cluster drops whose thread is blocked, so that it cannot be asked for statistics."""
-    from rainband.topology.confirmed_rows import count_lost
-    from rainband.topology.ending_messages import describe_dropped
+    from rainband.topology.rules.confirmed_rows import count_lost
+    from rainband.topology.rules.ending_messages import describe_dropped
     from rainband.worker.reporting.unfinished_rows import count_unfinished_rows
 
     rows = 0
@@ -153,8 +153,8 @@ def describe_loss(engine: Engine) -> str:
 
 def describe_rows_at_stake(running: Running) -> str:
     """Return what `kill` adds to its question if confirmed rows are unfinished, or ""."""
-    from rainband.topology.confirmed_rows import count_lost_now
     from rainband.topology.plan import Plan
+    from rainband.topology.rules.confirmed_rows import count_lost_now
 
     busy = [worker for worker in running.statistics().workers if worker.in_flight]
     rows = count_lost_now(Plan.decode(running.summary().plan), busy) if busy else 0

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping, Sequence
 
 from rainband.checkpoints.source_changes import describe_start
+from rainband.topology.checks.slips import has_own_attributes
 from rainband.topology.components import Bolt, Sink, StatefulBolt, can_seek
-from rainband.topology.delivery import AT_LEAST_ONCE, delivery_of, is_at_least_once
 from rainband.topology.graph import Topology
 from rainband.topology.plan import ComponentPlan, Plan
-from rainband.topology.slips import has_own_attributes
-from rainband.topology.spout_acks import acks_when_processed
+from rainband.topology.rules.delivery import AT_LEAST_ONCE, delivery_of, is_at_least_once
+from rainband.topology.rules.spout_acks import acks_when_processed
 from rainband.topology.streams import DEAD_LETTERS
 
 GUARANTEES = {

@@ -45,9 +45,9 @@ from rainband.packaging.upload_check import UploadCheck, warn_of_variables
 from rainband.records.checkpoints import EVERYTHING
 from rainband.records.deploys import Submission
 from rainband.records.statistics import Statistics
+from rainband.topology.checks.scaling_advice import warn_of_single_tasks
 from rainband.topology.graph import Topology
 from rainband.topology.plan import Plan
-from rainband.topology.scaling_advice import warn_of_single_tasks
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -14,8 +14,8 @@ from rainband.nimbus.entries import TopologyEntry
 from rainband.nimbus.workers.reports import WorkerReports
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.heartbeats import WorkerHeartbeat, WorkerState
-from rainband.topology.confirmed_rows import count_lost, count_lost_now, find_early_spouts, losing_bolts
 from rainband.topology.plan import Plan
+from rainband.topology.rules.confirmed_rows import count_lost, count_lost_now, find_early_spouts, losing_bolts
 
 
 def awaits_last_write(reports: WorkerReports, entry: TopologyEntry, checkpoint: Checkpoint | None) -> bool:

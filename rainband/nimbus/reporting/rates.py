@@ -12,7 +12,7 @@ from rainband.nimbus.reporting.recent_reports import RecentReports
 from rainband.records.heartbeats import EdgeCount, TaskCount
 from rainband.records.placement import Slot
 from rainband.records.statistics import ComponentStatistics, EdgeStatistics, TaskStatistics, WorkerLoad
-from rainband.topology.delivery import delivery_of
+from rainband.topology.rules.delivery import delivery_of
 
 
 class Rates:

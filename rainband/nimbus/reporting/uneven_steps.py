@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from rainband.records.heartbeats import ErrorRecord, TaskCount, WorkerHeartbeat
-from rainband.topology.following import find_leaders
-from rainband.topology.order_warnings import describe_spreading
+from rainband.topology.checks.order_warnings import describe_spreading
 from rainband.topology.plan import Plan
+from rainband.topology.rules.following import find_leaders
 
 START_S = 5.0  # until then, a task may only have started later than the others
 ROWS_MIN = 100  # of the busiest task. Fewer prove nothing

@@ -13,7 +13,7 @@ from rainband.acker.tree import Tree, anchor_of_all, roots_behind
 from rainband.checkpoints.snapshot import Snapshot
 from rainband.errors import EmitRefused, FailTuple, RetryLater
 from rainband.topology.plan import OWN_FAIL, REPLAYS, Plan
-from rainband.topology.row_release import choose_release
+from rainband.topology.rules.row_release import choose_release
 from rainband.topology.tuples import Tuple
 from rainband.worker.bolts.processor import Processor
 from rainband.worker.bolts.retrying import RetryInPlace

@@ -5,8 +5,8 @@ from __future__ import annotations
 import select
 from collections.abc import Callable, Mapping
 
-from rainband.topology.delivery import is_at_least_once
 from rainband.topology.plan import Plan
+from rainband.topology.rules.delivery import is_at_least_once
 from rainband.worker.spouts.local_spout import LocalSpout
 from rainband.worker.spouts.source_sleep import GATHER_S, SourceSleep
 

@@ -9,7 +9,7 @@ import pytest
 
 from rainband import Bolt, Spout, Tuple, run_bolt
 from rainband.errors import InvalidTopology
-from rainband.topology import advice
+from rainband.topology.checks import advice
 
 
 class Does(Bolt):

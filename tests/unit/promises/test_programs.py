@@ -7,8 +7,8 @@ import pytest
 
 from kit.releases import SURFACE, breaks, parse, surface_today
 from rainband import Bolt, InvalidTopology, Spout, TopologyBuilder, complete_topology
+from rainband.topology.checks.validate import plan_of
 from rainband.topology.plan import Plan
-from rainband.topology.validate import plan_of
 
 
 def test_the_surface_has_only_grown():

@@ -27,7 +27,7 @@ from rainband import (
 from rainband.aggregates import Sum
 from rainband.sinks import DeltaSink, FileSink, KafkaSink, PrintSink, SqlSink
 from rainband.streams import StreamBuilder
-from rainband.topology.delivery import delivery_of
+from rainband.topology.rules.delivery import delivery_of
 from rainband.worker.batches.early_writes import UNCONFIRMED_MAX_S, EarlyWrites
 
 DELIVERY = "topology.sink.delivery"

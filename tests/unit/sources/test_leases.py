@@ -14,8 +14,8 @@ from rainband.sinks.pubsub import split_into_requests
 from rainband.sources import LeasedQueue, LeasedSpout, Message, PubSubSpout, PulsarSpout, SqsSpout, StompSpout
 from rainband.sources.leased.ledger import HELD_BYTES_MAX, Ledger
 from rainband.sources.sqs import SqsQueue, unwrap_s3, unwrap_sns
-from rainband.topology.confirmed_rows import confirming_spouts
-from rainband.topology.spout_acks import spouts_awaiting_processing
+from rainband.topology.rules.confirmed_rows import confirming_spouts
+from rainband.topology.rules.spout_acks import spouts_awaiting_processing
 
 SUBSCRIPTION = "projects/shop/subscriptions/orders"
 SPOUTS = {

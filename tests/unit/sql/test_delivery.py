@@ -8,7 +8,7 @@ import pytest
 
 from rainband import InvalidTopology, LocalCluster
 from rainband.sql import Query, QueryRefused
-from rainband.topology.delivery import delivery_of
+from rainband.topology.rules.delivery import delivery_of
 
 pytestmark = pytest.mark.slow
 

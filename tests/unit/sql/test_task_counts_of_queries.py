@@ -27,7 +27,7 @@ from kit.task_counts import (
 from rainband.nimbus.autoscaling.sizing import task_limits
 from rainband.sql import Query
 from rainband.sql.topology import KEEP_BOLTS, STAGE_BOLTS
-from rainband.topology.order_warnings import warn_of_rebalance
+from rainband.topology.checks.order_warnings import warn_of_rebalance
 
 SCRIPT = """SET topology.workers = 2; SET parallelism = {tasks};
 CREATE TABLE moves (truck INT, site INT, seq INT, v INT, t AS to_timestamp(seq), WATERMARK FOR t AS t - INTERVAL 1 HOUR)

@@ -12,7 +12,7 @@ from rainband.aggregates import Max, Min
 from rainband.sinks import PrintSink
 from rainband.sources import IterableSpout
 from rainband.streams import StreamBuilder, hints, run_stream
-from rainband.topology import advice
+from rainband.topology.checks import advice
 
 
 @dataclass

@@ -21,7 +21,7 @@ from rainband.formats import Json
 from rainband.sinks import FileSink
 from rainband.sources import IterableSpout
 from rainband.streams import StreamBuilder
-from rainband.topology.member_names import find_meant_member
+from rainband.topology.checks.member_names import find_meant_member
 
 
 class Quiet(StatefulBolt):

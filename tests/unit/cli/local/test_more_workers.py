@@ -12,7 +12,7 @@ from rainband.records.statistics import Statistics, WorkerLoad
 from rainband.sources import FileSpout
 from rainband.sql import Query
 from rainband.streams import StreamBuilder
-from rainband.topology.scaling_advice import warn_of_single_tasks
+from rainband.topology.checks.scaling_advice import warn_of_single_tasks
 
 
 def warn_of_stream(workers, steps=1, sources=1):

@@ -188,5 +188,5 @@ def test_a_pipeline_writes_what_the_model_computes(seed):
 
 @pytest.mark.slow
 def test_the_comparison_finds_that_order_is_kept_only_for_sinks(monkeypatch):
-    monkeypatch.setattr("rainband.topology.retry_order._has_state", lambda bolt: False)
+    monkeypatch.setattr("rainband.topology.rules.retry_order._has_state", lambda bolt: False)
     assert any(written != expected for written, expected in map(written_and_expected, range(SEEDS)))

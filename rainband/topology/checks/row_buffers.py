@@ -9,8 +9,8 @@ import ast
 import re
 from collections.abc import Iterator, Mapping
 
-from rainband.topology.inspection import tree_of
-from rainband.topology.tick_buffers import COLLECTS, HOUSEKEEPING, find_reachable
+from rainband.topology.checks.inspection import tree_of
+from rainband.topology.checks.tick_buffers import COLLECTS, HOUSEKEEPING, find_reachable
 
 ROW_CALLBACKS = ("execute", "execute_batch")
 FILLS = COLLECTS | {"setdefault", "insert"}

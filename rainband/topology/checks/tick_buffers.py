@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterable, Mapping
 from types import FunctionType
 
-from rainband.topology.inspection import tree_of
+from rainband.topology.checks.inspection import tree_of
 
 EMITS = frozenset(["emit", "emit_many", "emit_direct"])
 COLLECTS = frozenset(["append", "appendleft", "extend", "add", "put", "put_nowait", "update"])

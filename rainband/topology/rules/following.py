@@ -18,7 +18,7 @@ from msgspec import structs
 from rainband.groupings.specs import SHUFFLE
 from rainband.topology.declared import Sizing
 from rainband.topology.plan import ComponentPlan, InputPlan, Plan
-from rainband.topology.row_order import Components, find_risks, list_row_inputs
+from rainband.topology.rules.row_order import Components, find_risks, list_row_inputs
 
 
 def fit_to_order(components: Components, sizings: Mapping[str, Sizing]) -> dict[str, ComponentPlan]:

@@ -7,11 +7,11 @@ from collections.abc import Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from rainband.topology.checks.slips import user_classes, warning_for
 from rainband.topology.components import Sink
 from rainband.topology.declared import Declaration
 from rainband.topology.event_times import EventTime
 from rainband.topology.finals import FINAL
-from rainband.topology.slips import user_classes, warning_for
 
 if TYPE_CHECKING:
     from rainband.topology.plan import Plan

@@ -6,8 +6,8 @@ from collections.abc import Iterator, Mapping
 
 from rainband.topology.components import Sink, StatefulBolt
 from rainband.topology.declared import Declaration, DeclaredComponent
-from rainband.topology.delivery import DELIVERY, KEEP_EXACT, delivery_of, is_at_least_once
 from rainband.topology.plan import ComponentPlan, Plan
+from rainband.topology.rules.delivery import DELIVERY, KEEP_EXACT, delivery_of, is_at_least_once
 
 
 def problems_of_delivery(declaration: Declaration, plan: Plan) -> Iterator[str]:

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rainband.topology.order import cycles, levels, part_by_node
+from rainband.topology.rules.order import cycles, levels, part_by_node
 
 NODES = "abcdefg"
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from rainband.topology.plan import Plan
-from rainband.topology.spout_acks import awaited_bolts
+from rainband.topology.rules.spout_acks import awaited_bolts
 
 
 def keeps_trees(plan: Plan, name: str) -> bool:

@@ -7,10 +7,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from msgspec import structs
 
 from rainband.topology.declared import Declaration, DeclaredComponent, Sizing
-from rainband.topology.following import resize_components
 from rainband.topology.plan import PARALLELISM_MAX, ComponentPlan, Plan
 from rainband.topology.roles import PASSES
-from rainband.topology.row_order import Need, find_breaks, find_needs, list_row_inputs, role_of
+from rainband.topology.rules.following import resize_components
+from rainband.topology.rules.row_order import Need, find_breaks, find_needs, list_row_inputs, role_of
 
 
 def warn_of_order(declaration: Declaration, plan: Plan) -> Iterator[str]:

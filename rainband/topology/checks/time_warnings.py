@@ -8,12 +8,12 @@ from itertools import combinations
 
 from rainband.config.settings import Config
 from rainband.groupings.specs import FIELDS
+from rainband.topology.checks.slips import may_backdate, user_classes, warning_for
+from rainband.topology.checks.state_problems import gets_event_times
 from rainband.topology.components import StatefulBolt, overrides
 from rainband.topology.declared import Declaration, DeclaredComponent
 from rainband.topology.plan import ComponentPlan, Plan
-from rainband.topology.retry_order import readers_of
-from rainband.topology.slips import may_backdate, user_classes, warning_for
-from rainband.topology.state_problems import gets_event_times
+from rainband.topology.rules.retry_order import readers_of
 from rainband.topology.stateful import awaits, side_inputs_of
 
 UNSORTED_TIMERS = (

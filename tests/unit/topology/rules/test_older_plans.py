@@ -6,9 +6,9 @@ from msgspec import structs
 from kit.step_chains import STEPS, build_chain
 from rainband import State, StatefulBolt, TopologyBuilder
 from rainband.sources import IterableSpout
-from rainband.topology.older_plans import guess_facts
 from rainband.topology.roles import OrderFacts
-from rainband.topology.row_order import find_breaks, find_needs, find_risks
+from rainband.topology.rules.older_plans import guess_facts
+from rainband.topology.rules.row_order import find_breaks, find_needs, find_risks
 
 
 @pytest.mark.slow

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 
 from rainband.config.settings import Config
 from rainband.records.heartbeats import WorkerHeartbeat
-from rainband.topology.confirmed_rows import confirmed_bolts, confirming_spouts, count_unfinished
 from rainband.topology.plan import Plan
+from rainband.topology.rules.confirmed_rows import confirmed_bolts, confirming_spouts, count_unfinished
 
 
 class Progress:

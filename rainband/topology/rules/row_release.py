@@ -19,8 +19,8 @@ from typing import Any
 
 from rainband.topology.components import can_seek
 from rainband.topology.plan import ComponentPlan, Plan
+from rainband.topology.rules.spout_acks import PROCESSED, ack_mode_of
 from rainband.topology.source_traits import describe_source
-from rainband.topology.spout_acks import PROCESSED, ack_mode_of
 
 BY_ACKS = "acks"
 BY_POSITIONS = "positions"

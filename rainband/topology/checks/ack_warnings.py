@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from rainband.topology.components import ManualBolt, Spout, StatefulBolt, operator_of
 from rainband.topology.declared import Declaration
 from rainband.topology.plan import Plan
-from rainband.topology.spout_acks import (
+from rainband.topology.rules.spout_acks import (
     PROCESSED,
     SPOUT_ACK,
     ack_mode_of,

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from rainband.records.checkpoints import KEY_ORDER
 from rainband.topology.plan import ComponentPlan
-from rainband.topology.retry_order import only_passes_rows
 from rainband.topology.roles import FOLDS, IGNORES, NEEDS, PASSES, OrderFacts
+from rainband.topology.rules.retry_order import only_passes_rows
 
 STATES_OF_JOINS = {"_lefts", "_waiting"}
 UNORDERED_TOTALS = ("count", "sum", "min", "max", "mean")

@@ -8,8 +8,8 @@ import traceback
 from collections.abc import Collection, Mapping
 from difflib import get_close_matches
 
+from rainband.topology.checks.slips import wrong_callbacks
 from rainband.topology.components import Component
-from rainband.topology.slips import wrong_callbacks
 from rainband.topology.state import StateDeclaration
 from rainband.topology.tuples import Tuple
 

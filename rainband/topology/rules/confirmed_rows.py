@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from rainband.records.checkpoints import EVERYTHING, CheckpointPart
 from rainband.records.heartbeats import WorkerHeartbeat
 from rainband.topology.plan import Plan
-from rainband.topology.row_release import When, choose_release
+from rainband.topology.rules.row_release import When, choose_release
 
 BATCH_TIMEOUT = "topology.batch.timeout.ms"
 

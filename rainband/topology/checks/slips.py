@@ -13,9 +13,13 @@ from collections.abc import Iterator, Mapping
 from functools import partial
 from typing import Any, TypeGuard
 
-from rainband.topology.ack_warnings import ack_warnings, batch_fail_warnings, early_ack_warnings
 from rainband.topology.call_timeouts import NOT_ASYNC, has_async_calls
 from rainband.topology.callbacks import is_async
+from rainband.topology.checks.ack_warnings import ack_warnings, batch_fail_warnings, early_ack_warnings
+from rainband.topology.checks.inspection import may_return_value, returns_value, tree_of
+from rainband.topology.checks.member_names import find_meant_member
+from rainband.topology.checks.row_buffers import acks_at_once, find_row_buffer
+from rainband.topology.checks.tick_buffers import buffers_for_tick
 from rainband.topology.class_code import attributes_set_by, codes_of, describe_read, functions_in, methods_of
 from rainband.topology.components import (
     Bolt,
@@ -30,9 +34,6 @@ from rainband.topology.components import (
 )
 from rainband.topology.declared import Declaration, DeclaredComponent
 from rainband.topology.failure_hooks import ERRORS, failure_hooks, hook_methods
-from rainband.topology.holding import find_stalled_bolts
-from rainband.topology.inspection import may_return_value, returns_value, tree_of
-from rainband.topology.member_names import find_meant_member
 from rainband.topology.plan import Plan
 from rainband.topology.retry_policy import (
     CALL_TIMEOUT,
@@ -43,10 +44,9 @@ from rainband.topology.retry_policy import (
     options_of,
     passed_options,
 )
-from rainband.topology.row_buffers import acks_at_once, find_row_buffer
-from rainband.topology.spout_acks import spouts_awaiting_processing
+from rainband.topology.rules.holding import find_stalled_bolts
+from rainband.topology.rules.spout_acks import spouts_awaiting_processing
 from rainband.topology.stateful import states_of, waits
-from rainband.topology.tick_buffers import buffers_for_tick
 
 BOLT_CALLBACKS = {"open": "prepare", "close": "cleanup"}
 SPOUT_CALLBACKS = {"prepare": "open", "cleanup": "close"}

@@ -15,9 +15,9 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from rainband.groupings.specs import ALL, CUSTOM, DIRECT, FIELDS, GLOBAL
-from rainband.topology.older_plans import guess_facts, guess_role
 from rainband.topology.plan import ComponentPlan, InputPlan
 from rainband.topology.roles import FOLDS, IGNORES, NEEDS, PASSES, OrderFacts
+from rainband.topology.rules.older_plans import guess_facts, guess_role
 from rainband.topology.streams import DEAD_LETTERS, LATE
 
 KEEP_ORDER = (GLOBAL, ALL, DIRECT, CUSTOM)  # or may, as far as the plan shows

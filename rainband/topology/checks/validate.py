@@ -19,6 +19,12 @@ from rainband.groupings.specs import DIRECT, FIELDS, GLOBAL, KEYED_KINDS
 from rainband.models import allows_extras
 from rainband.records.checkpoints import IN_PIECES, SAVES_EDITS, SAVES_MAP_EDITS, SQL_OF_PLAN_6
 from rainband.topology import stateful
+from rainband.topology.checks.delivery_problems import problems_of_delivery, warnings_of_delivery
+from rainband.topology.checks.input_slips import warnings_of_finals, warnings_of_inputs
+from rainband.topology.checks.order_warnings import warn_of_order
+from rainband.topology.checks.slips import warnings_of_slips
+from rainband.topology.checks.state_problems import problems_of_topology
+from rainband.topology.checks.time_warnings import warn_of_time
 from rainband.topology.combining import Combiner, combiner_of
 from rainband.topology.components import (
     Bolt,
@@ -32,11 +38,6 @@ from rainband.topology.components import (
     operator_of,
 )
 from rainband.topology.declared import Declaration, DeclaredComponent, Subscription
-from rainband.topology.delivery_problems import problems_of_delivery, warnings_of_delivery
-from rainband.topology.following import fit_to_order
-from rainband.topology.input_slips import warnings_of_finals, warnings_of_inputs
-from rainband.topology.order import cycles, levels, part_by_node
-from rainband.topology.order_warnings import warn_of_order
 from rainband.topology.plan import (
     ACKER,
     PARALLELISM_MAX,
@@ -50,13 +51,12 @@ from rainband.topology.plan import (
     consumers_of,
     key_groups,
 )
-from rainband.topology.row_release import describe_confirming
-from rainband.topology.slips import warnings_of_slips
+from rainband.topology.rules.following import fit_to_order
+from rainband.topology.rules.order import cycles, levels, part_by_node
+from rainband.topology.rules.row_release import describe_confirming
+from rainband.topology.rules.spout_acks import default_ack_setting
 from rainband.topology.source_traits import describe_source
-from rainband.topology.spout_acks import default_ack_setting
-from rainband.topology.state_problems import problems_of_topology
 from rainband.topology.streams import DEAD_LETTERS, LATE, NAME_RULE, is_name, with_key_fields
-from rainband.topology.time_warnings import warn_of_time
 
 TASKS_MAX = 100_000
 COMPONENTS_MAX = 10_000

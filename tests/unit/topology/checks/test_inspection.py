@@ -12,9 +12,9 @@ import pytest
 
 from rainband.errors import EmitRefused, InvalidTopology
 from rainband.topology.builder import TopologyBuilder
+from rainband.topology.checks.inspection import guarantee_of
 from rainband.topology.components import Bolt, DirectStream, ManualBolt, ReliableSpout, Sink, Spout
 from rainband.topology.context import TopologyContext
-from rainband.topology.inspection import guarantee_of
 from rainband.topology.plan import StreamPlan
 from rainband.topology.tuples import Source, Tuple
 

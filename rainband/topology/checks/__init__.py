@@ -1,0 +1,8 @@
+"""Validation, which refuses what cannot work, and warnings about what may give wrong results.
+
+- `validate` makes the plan, and collects the problems of `state_problems` and `delivery_problems`. `inspection` checks
+  each component when it is added.
+- Slips in a user's class: `slips`, `member_names`, `row_buffers`, `tick_buffers`.
+- Risks of a topology: `input_slips`, `ack_warnings`, `order_warnings`, `time_warnings`.
+- `advice` has hints for errors, and `scaling_advice` for workers that would be idle.
+"""
