@@ -1,33 +1,18 @@
 """topology: what users define, and the validated plan made from it.
 
-From classes to a plan
-- `components`, `state`, `streams`: the base classes, and what they declare. `hooks`: what libraries' components add.
-- `builder` collects them as `declared`, `validate` makes the `plan`, and `graph` holds both in a `Topology`.
-- `order`: cycles and levels. `drawing`: the graph as SVG. `sources`, `bounding`: spouts that stand in for others.
-- `snapshot`, `struct_classes`, `job_files`, `module_files`, `loading`: copies and pickles of users' code.
+Each part imports only those above it:
 
-What a task works with
-- `tuples`, `absent_tuples`, `table_rows`, `whole_rows`, `dict_rows`, `batches`: rows. `event_times`, `row_times`:
-  their times.
-- `context`, `secrets`, `mailbox`, `adding`, `native_adder`: the `TopologyContext`, and what it gives.
-- `feed`, `source_traits`, `position_log`: how a source talks to the engine. `combining`, `finals`: aggregates.
-- `retry_policy`, `limits`, `call_timeouts`, `failure_hooks`: retries, rates and timeouts.
+    the files here   components and their declarations, and the plan
+    rules/           what spans a topology: row order, the release of rows, delivery and pace
+    checks/          validation, and warnings about users' code
+    `builder` collects what is `declared`, has it checked, and returns the `Topology` of `graph`
 
-Rules that span the topology
-- Row order: bolts declare `roles`, and `row_order` derives what must stay in order. `following`, `retry_order`,
-  `ordered_queries` and `order_warnings` act on that.
-- When a source forgets a row: `row_release` chooses, with the setting in `spout_acks`. At an ending, `confirmed_rows`
-  counts, `row_progress` watches, and `ending_messages` tells.
-- State and sinks: `stateful`, `holding`, `delivery`, `pace`.
-
-Warnings about users' code
-- `inspection`, `slips`, `input_slips`, `member_names`, `row_buffers`, `tick_buffers`, with `class_code`, which reads
-  bytecode.
-- `time_warnings`: timers that do not sort, windows without event time or with gaps, the times and keys of joins, and
-  batches that outwait their rows.
-- `advice`: hints for errors. `scaling_advice`: workers that would be idle.
-
-Also here: `conditions` and `probing` for probes, `pattern_index` for paths, and `prefetching` for compiled code.
+- Components: `components`, `state`, `streams`, `roles`, and what `callbacks` and `stateful` read from them. `hooks`
+  lists what libraries' components add. `sources` and `bounding` stand in for spouts.
+- Users' code: `snapshot`, `struct_classes`, `job_files`, `module_files`, `loading`, and `class_code` for bytecode.
+- Rows: `tuples`, `absent_tuples`, `table_rows`, `whole_rows`, `dict_rows`, `batches`, `event_times`, `row_times`.
+- Tasks: `context`, `secrets`, `mailbox`, `adding`, `native_adder`. Sources: `feed`, `source_traits`, `position_log`.
+- Calls: `retry_policy`, `limits`, `call_timeouts`, `failure_hooks`. Aggregates: `combining`, `finals`.
 
 Invariants
 - Every plan is valid: each subscription names an existing component, stream and fields.
