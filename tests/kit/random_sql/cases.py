@@ -14,10 +14,11 @@ import duckdb
 
 from kit.queries import append, open_duckdb
 from kit.random_sql.records import APPENDING, COLUMNS, DELAY_S, STATIC, UPDATING, Records
-from kit.random_sql.views import View, Views
+from kit.random_sql.views import DistinctTotals, View, Views
 
 STATIC_ROWS = 6
 LARGE_EVERY = 20  # the last of so many seeds has thousands of rows
+REPEATS_EVERY = 10  # the fifth of so many seeds has `DistinctTotals` of rows that repeat
 
 
 class UnfitCase(Exception):
@@ -94,14 +95,15 @@ def _declare_columns(view):
 
 def make_case(seed):
     is_large = seed % LARGE_EVERY == LARGE_EVERY - 1
+    has_repeats = seed % REPEATS_EVERY == 4
     dice = Random(seed)
     while True:
-        view = Views(dice).draw()
+        view = DistinctTotals(dice).draw() if has_repeats else Views(dice).draw()
         with suppress(UnfitCase, duckdb.Error):
             return Case(
                 seed=seed,
                 view=view,
-                steps=_make_steps(dice, view, is_large),
+                steps=_make_steps(dice, view, is_large=is_large, has_repeats=has_repeats),
                 uses_with=dice.random() < 0.5,
                 has_low_limits=not is_large and dice.random() < 0.75,
                 batch_rows=dice.choice([200_000, 200_000, 200_000, 2500 if is_large else 15]),
@@ -109,8 +111,8 @@ def make_case(seed):
             )
 
 
-def _make_steps(dice, view, is_large):
-    maker = Records(dice, is_large=is_large)
+def _make_steps(dice, view, *, is_large, has_repeats):
+    maker = Records(dice, is_large=is_large, has_repeats=has_repeats)
     used = {*_used_columns(view), "op"}
     steps = []
     for number in range(dice.randint(4, 6) if is_large else dice.randint(2, 5)):

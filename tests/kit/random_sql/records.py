@@ -35,8 +35,10 @@ CLOSING_RECORD = {"id": -1, "ts": str(BEGIN + timedelta(days=30))}  # only moves
 class Records:
     """Makes the records of one case. Some keys are hot, and deletions aim at the extremes and at whole groups."""
 
-    def __init__(self, dice, *, is_large):
+    def __init__(self, dice, *, is_large, has_repeats):
         self.dice = dice
+        self.has_repeats = has_repeats  # most rows are like the one before, except for their id and time
+        self.last_values = {}
         self.people = dice.choice([3, 30, 3000, 100_000] if is_large else [2, 6, 40])
         self.number_max = 4000 if is_large else 40
         self.pauses_s = dice.choice([[0, 0.25, 1], [0, 0, 0.001, 0.25] if is_large else [0, 1, 1, 2, 3, 10, 30]])
@@ -87,8 +89,11 @@ class Records:
         return {"id": key, "op": "delete"}
 
     def _put(self, table, key):
-        values = {name: None if self.dice.random() < self.null_share else value for name, value in self._draw().items()}
-        self.current[table][key] = {"id": key, **values, "ts": self._next_time(table)}
+        if not (self.has_repeats and self.last_values and self.dice.random() < 0.7):
+            self.last_values = {
+                name: None if self.dice.random() < self.null_share else value for name, value in self._draw().items()
+            }
+        self.current[table][key] = {"id": key, **self.last_values, "ts": self._next_time(table)}
         return self.current[table][key]
 
     def _draw(self):

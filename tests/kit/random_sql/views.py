@@ -330,5 +330,21 @@ class Views(Expressions):
         return self._select([source, other], values, rest, changes=True, waits=bool(source.time and other.time))
 
 
+class DistinctTotals(Views):
+    """Draws one grouping of appended rows, with several DISTINCT aggregates beside plain ones.
+
+    Only in such a step does a row stand for equal ones, and few chains of `Views` have it.
+    """
+
+    def draw(self):
+        return self.group(TABLES["events"])
+
+    def aggregates(self, columns):
+        calls = [Value(f"count(DISTINCT {column.sql})", "integer") for column in self.sample(columns, 3)]
+        number = self.value(columns, NUMBERS)
+        plain = [Value(f"sum({number.sql})", number.kind), Value(f"max({number.sql})", number.kind)]
+        return [*calls, Value("count(*)", "integer"), *plain[: self.pick(0, 1, 2)]]
+
+
 def _sorts_by_time(source, sql):
     return bool(source.time) and f"ORDER BY {source.time}" in sql
