@@ -14,7 +14,11 @@ from rainband.sql.planning.joins import ONLY_LEFT
 from rainband.sql.planning.subqueries import has_one_row_at_most
 from rainband.sql.syntax import Node, columns_in, text
 
-EVERY_PAIR = "the query stores every pair of rows from {left} and {right}. {fix}"
+CROSS_PRODUCT = "cross-product"
+EVERY_PAIR = (
+    "the query stores every pair of rows from {left} and {right}. {fix}. "
+    f"To silence this, add SET ignore_warnings = ['{CROSS_PRODUCT}']"
+)
 ADD_ON = "Unless it needs them all, join them with an ON that compares their columns"
 
 

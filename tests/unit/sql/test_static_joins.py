@@ -8,7 +8,7 @@ import pytest
 
 from kit.changes import keyed, logged
 from kit.queries import append, bag, cluster_to_kill_in, in_duckdb, outcome, table, topology_of
-from rainband.sql import Query
+from rainband.sql import Query, QueryRefused
 from rainband.sql.planning.clauses import Copies
 from rainband.sql.planning.planner import Planner
 from rainband.sql.running.store import Store
@@ -140,6 +140,15 @@ def test_state_with_all_pairs_continues(tmp_path, monkeypatch, source):
 def test_a_stored_cross_product_gets_a_warning(tmp_path, source, warning):
     (given,) = Query(f"{declare(tmp_path)} SELECT count(*) FROM {source}").warnings
     assert given.startswith(f"the query stores every pair of rows from {warning}")
+
+
+def test_a_deliberate_cross_product_can_do_without_the_warning(tmp_path):
+    script = f"{declare(tmp_path)} SELECT count(*) FROM a CROSS JOIN d"
+    (warning,) = Query(script).warnings
+    setting = warning.partition("To silence this, add ")[2]
+    assert Query(f"{setting}; {script}").warnings == ()
+    with pytest.raises(QueryRefused, match="ignore_warnings is"):
+        Query(f"SET ignore_warnings = ['cross-join']; {script}")
 
 
 @pytest.mark.parametrize(
