@@ -147,6 +147,7 @@ class VersionLinks(Links):
         for file in resumed:
             if not file.position.target:  # 0.15.0 stored none, so the link may have moved
                 file.is_earlier_version = is_link(self.files, file.path)
+        self.tracker.ignore_backups([entry for entry in matching if entry.target], beside)
         unused = self._find_unused_versions(beside)
         if self.moves:
             skipped = self._find_skipped(unused) if resumed else set()

@@ -79,6 +79,13 @@ class Tracked:
     def path(self) -> str:
         return self.entry.path if self.entry is not None and not self.entry.link else path_of(self.name)
 
+    def is_unchanged_in(self, entry: Entry) -> bool:
+        """Whether `entry` is this file as it was last listed, or else as it was read before a stop."""
+        if self.entry is not None:
+            return entry == self.entry
+        known = self.position
+        return (entry.inode, entry.size, entry.changed_at) == (known.inode, known.read_size, known.changed_at)
+
 
 class Turnover(NamedTuple):
     """What a listing has changed, apart from rotations: the files whose content is nowhere, and the new files."""
@@ -172,6 +179,17 @@ class Tracker:
         file.is_gone = True
         path = path_of(file.name)
         self.since[path] = max(self.since[path], file.position.changed_at)
+
+    def ignore_backups(self, links: list[Entry], beside: list[Entry]) -> None:
+        """Take no file for a missed rotation of a link's target that has not changed, and so was not rotated."""
+        by_path = {link.path: link for link in links}
+        files = [file for file in self.files.values() if not file.is_gone and file.path in by_path]
+        unchanged = {file.path for file in files if file.is_unchanged_in(by_path[file.path])}
+        for entry in beside if unchanged else ():
+            path = _rotated_from(entry)
+            is_of_earlier_target = path in by_path and entry.link and entry.target != by_path[path].target
+            if path in unchanged and not is_of_earlier_target:
+                self.since[path] = max(self.since.get(path, -inf), entry.changed_at)
 
     def forget_ended(self) -> None:
         """Free old names for new files. The engine must get a list of partitions before the next `update`."""

@@ -176,6 +176,15 @@ SITUATIONS = [
         followed="current/rules",
     ),
     situation("truncated in a stop", f"{LOG}; stop; truncate x/app.log; add x/app.log a2", "a1 a2", gaps=ALL),
+    situation("a backup that is no rotation", f"{LOG}; add x/app.log.1 z1; run; add x/app.log b1", "a1 z1 b1", "a1 b1"),
+    situation("a backup made in a stop", f"{LOG}; stop; add x/app.log.1 z1; run; stop", "a1 z1", "a1"),
+    situation(
+        "a backup behind a linked folder, and then a rotation",
+        f"{RELEASES}; add x/rules.9 z1; run; add x/rules b1; rename x/rules x/rules.1; add x/rules a2",
+        "a1 z1 b1 a2",
+        "a1 b1 a2",
+        followed="current/rules",
+    ),
     # Lines in an earlier target
     situation("written before the move", f"{LOG}; add x/app.log b1; add y/app.log a2; point y/app.log", "a1 b1 a2"),
     situation("written soon after the move", f"{MOVED}; add x/app.log b1", "a1 a2 b1"),
