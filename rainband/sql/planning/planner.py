@@ -343,7 +343,8 @@ class Planner:
         if item.kind != "INNER" or not is_stored or not item.node.find(exp.Table):
             return Copies()
         types = self.binder.columns(as_query(item.node)).values()
-        join = StaticJoin(rows.columns, dict(zip(item.names.values(), types, strict=True)), item.on)
+        columns = dict(zip(item.names.values(), types, strict=True))
+        join = StaticJoin(left=rows.columns, right=columns, on=item.on, python_functions=self.binder.functions)
         return join.copy(_later_conditions(clauses, later))
 
     def _join(self, rows: Relation, item: Item, needed: set[str]) -> Relation:

@@ -6,7 +6,7 @@ from a release before 0.16.0, still fits, and those pairs are still filtered out
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
 from sqlglot import exp
@@ -26,6 +26,7 @@ class StaticJoin:
     left: Columns
     right: Columns
     on: Sequence[Node]
+    python_functions: Collection[str]
 
     def copy(self, later_conditions: Sequence[Node]) -> Copies:
         """Choose what this join can check of the conditions that all its pairs must meet later."""
@@ -34,7 +35,9 @@ class StaticJoin:
         implied = [equality for condition in linking for equality in in_every_case(condition)]
         keys = [condition for condition in [*linking, *implied] if self._is_safe_key(condition)]
         if keys or any(map(self._uses_both_sides, self.on)):
-            return Copies(keys, [condition for condition in linking if condition not in keys])
+            # The sides are linked already, and a copy would call a Python function twice for each match.
+            others = [condition for condition in linking if condition not in keys]
+            return Copies(keys, [condition for condition in others if not self._calls_python(condition)])
         # A computed key may fail, so there is only one, and the conditions of each side come before it.
         equalities = [condition for condition in linking if self._split_equality(condition)]
         keys = sorted(equalities, key=self._computes_on_right)[:1]
@@ -45,6 +48,9 @@ class StaticJoin:
         if is_random or has_now(condition) or not takes_try(condition):
             return False
         return set() < columns_in(condition) <= {*self.left, *self.right}
+
+    def _calls_python(self, condition: Node) -> bool:
+        return any(function_name(part) in self.python_functions for part in condition.walk())
 
     def _uses_both_sides(self, condition: Node) -> bool:
         names = columns_in(condition)

@@ -7,7 +7,7 @@ from contextlib import closing
 import pytest
 
 from kit.changes import keyed, logged
-from kit.queries import append, bag, cluster_to_kill_in, in_duckdb, outcome, table, topology_of
+from kit.queries import Collect, append, bag, cluster_to_kill_in, in_duckdb, outcome, table, topology_of
 from rainband.sql import Query, QueryRefused
 from rainband.sql.planning.clauses import Copies
 from rainband.sql.planning.planner import Planner
@@ -34,6 +34,12 @@ MATCHES_ONLY = [
     "a, c AS d WHERE a.v = d.id",
     "a, c AS d WHERE d.k = lower(a.k)",
 ]
+CALLS = []
+
+
+def is_allowed(row_id: int, level: int) -> bool:
+    CALLS.append(row_id)
+    return True
 
 
 def declare(folder, rows=ROWS):
@@ -106,6 +112,17 @@ def test_a_copy_fails_only_for_rows_that_reach_the_original(tmp_path, source, fa
         running = cluster.submit(topology_of(f"{script} SELECT a.id, d.id FROM {source}"))
         cluster.advance(5)
         assert (logged(), len(outcome(running).dead)) == (bag([(1, 1)]), failing)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("source", ["a JOIN d ON a.v = d.id WHERE", "a, d WHERE a.v = d.id AND"])
+def test_a_python_function_is_called_once_for_each_match(tmp_path, source):
+    CALLS.clear()
+    query = Query(f"{declare(tmp_path)} SELECT a.id FROM {source} is_allowed(a.id, d.v)", functions=[is_allowed])
+    with cluster_to_kill_in() as cluster:
+        cluster.submit(query.topology(show=Collect()))
+        cluster.advance(3)
+    assert sorted(CALLS) == [row["id"] for row in ROWS]
 
 
 @pytest.mark.slow
