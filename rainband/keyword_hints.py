@@ -57,10 +57,14 @@ SYNONYMS = {
     "step_id id component_id name": "name component_id component",
     "concurrency max_concurrency": "max_in_flight parallelism",
     "num_tasks": "tasks parallelism",
-    "parallelism_hint par workers num_workers threads executors tasks parallelism": "parallelism",
+    "parallelism_hint par threads executors tasks parallelism": "parallelism",
+    "num_workers": "workers",
     "retries max_tries max_attempts attempts": "max_retries",
     "rate_limit": "rate",
     "stream_id": "stream",
+    "tup_id msg_id id": "message_id",
+    # Tests
+    "input inputs data": "sources rows",
 }
 # What to do about an option that the function does not have under any name.
 ELSEWHERE = {
@@ -68,6 +72,8 @@ ELSEWHERE = {
     "lateness_s": "Pass lateness_s to window(), or to a join",
     "size_s": "Give the window its size, as in window(Tumbling(60))",
     "parallelism": "Pass parallelism to the call that adds the component, such as set_spout(), source() or write()",
+    "workers": "For more processes, give the builder config={'topology.workers': 2}. For more tasks, use parallelism",
+    "anchors": "A Bolt anchors to its input by itself. To choose the anchors, derive from ManualBolt",
     "ttl_s": "Only map_with_state(), first() and a bolt's State have ttl_s",
     "servers": "Give the address to each connector, as in KafkaSpout(topic, servers=...)",
     "delimiter": "Pass format=Csv(delimiter=...)",

@@ -1,4 +1,4 @@
-"""Rewrites Python's TypeError for a wrong keyword, so that it names the user's call and suggests a fix.
+"""Rewrites Python's TypeError for wrong arguments, so that it names the user's call and suggests a fix.
 
 The functions keep their signatures, and accept what they accepted. Nothing is inspected until a call has failed.
 """
@@ -10,12 +10,14 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from functools import wraps
 from types import FrameType
-from typing import Any, TypeVar, get_overloads
+from typing import Any, TypeVar, cast, get_overloads
 
 from rainband.keyword_hints import suggest_keyword
 
 Class = TypeVar("Class", bound=type[Any])
+Function = TypeVar("Function", bound=Callable[..., Any])
 UNPACKED = re.compile(r"Unpack\[(\w+)\]")
+TOO_MANY = re.compile(r"\(\) takes .* given$")
 
 
 def explain_constructor(kind: Class) -> Class:
@@ -31,6 +33,11 @@ def explain_methods(kind: Class) -> Class:
         if inspect.isfunction(method) and not name.startswith("_"):
             setattr(kind, name, wrap(method))
     return explain_constructor(kind)
+
+
+def explain_function(function: Function) -> Function:
+    """Decorate a function so that it explains wrong keywords."""
+    return cast(Function, wrap(function))
 
 
 def is_wrapper(frame: FrameType) -> bool:
@@ -65,10 +72,27 @@ def explain(error: TypeError, method: Callable[..., Any], arguments: Sequence[An
     unknown = [] if known is None else [keyword for keyword in keywords if keyword not in known]
     # Steps pass their options on, so a wrong one fails further down.
     wrong = [keyword for keyword in unknown if is_unbound or f"argument {keyword!r}" in str(error)]
-    if known is None or not wrong:
-        return str(error).replace(method.__qualname__, called, 1) if is_unbound else ""
-    fix = suggest_keyword(wrong[0], known) or describe_arguments(method, len(arguments), known)
-    return f"{called}() got an unexpected keyword argument {wrong[0]!r}. {fix}"
+    if known is not None and wrong:
+        fix = suggest_keyword(wrong[0], known) or describe_arguments(method, len(arguments), known)
+        return f"{called}() got an unexpected keyword argument {wrong[0]!r}. {fix}"
+    if not is_unbound:
+        return ""
+    if TOO_MANY.search(str(error)):
+        return f"{called}() {describe_positions(method, known or [])}"
+    return str(error).replace(method.__qualname__, called, 1)
+
+
+def list_parameters(method: Callable[..., Any]) -> list[inspect.Parameter]:
+    """Return the parameters that a caller writes."""
+    return [parameter for name, parameter in inspect.signature(method).parameters.items() if name != "self"]
+
+
+def describe_positions(method: Callable[..., Any], known: Sequence[str]) -> str:
+    """Return what the method takes by position. Python's message gives no names, and counts `self`."""
+    positional = [each.name for each in list_parameters(method) if each.kind <= each.POSITIONAL_OR_KEYWORD]
+    takes = f"takes only {', '.join(positional)} by position" if positional else "takes no arguments by position"
+    others = sorted(set(known) - set(positional))
+    return f"{takes}. Pass anything else by name: {', '.join(others)}" if others else takes
 
 
 def list_keywords(method: Callable[..., Any]) -> list[str] | None:
@@ -77,7 +101,7 @@ def list_keywords(method: Callable[..., Any]) -> list[str] | None:
     takes_any = False
     has_typed_options = False
     for form in (method, *get_overloads(method)):
-        for parameter in list(inspect.signature(form).parameters.values())[1:]:
+        for parameter in list_parameters(form):
             if parameter.kind in (parameter.POSITIONAL_OR_KEYWORD, parameter.KEYWORD_ONLY):
                 names.append(parameter.name)
             elif unpacked := UNPACKED.fullmatch(str(parameter.annotation)):

@@ -30,6 +30,17 @@ class BoltInput:
     event_time: Dated
 
 
+def name_inputs(rows: object, component: str) -> Mapping[Any, Any]:
+    """Return the rows of each input by its name. A dict of plain values is a row without its list, not inputs."""
+    if isinstance(rows, Mapping) and (not rows or any(map(is_list, rows.values()))):
+        return rows
+    return {component: rows}
+
+
+def is_list(value: object) -> bool:
+    return isinstance(value, Sequence) and not isinstance(value, (str, bytes))
+
+
 def read_inputs(bolt: object, rows: Mapping[Any, Any], fields: Any, key: Any, event_time: Any) -> list[BoltInput]:
     """Return an input for each entry of `rows`. Each option applies to all, or is a dict with the same names."""
     if not rows:
@@ -96,7 +107,7 @@ def read_input(subscription: Subscription, rows: Any, fields: Sequence[str] | No
 
 def tabulate_rows(rows: Any, fields: Sequence[str] | None) -> tuple[list[list[object]], Sequence[str] | None]:
     """The values of each row, and the fields, by default those of the dicts and models. Raises InvalidTopology."""
-    if isinstance(rows, (str, bytes)) or not isinstance(rows, Sequence):
+    if not is_list(rows):
         raise InvalidTopology(f"rows is {rows!r:.80}", "Use a list of rows, such as [['a b']]")
     if isinstance(fields, (str, bytes)):
         raise InvalidTopology(f"fields is {fields!r:.80}", f"Write {format_as_list(fields)}")

@@ -9,10 +9,11 @@ from typing import Any
 from rainband.config.settings import Config
 from rainband.durations import Seconds, in_seconds, timedeltas_in_seconds
 from rainband.errors import InvalidTopology, StateRefused
+from rainband.keywords import explain_function
 from rainband.local.cluster import LocalCluster, LocalRunning
 from rainband.local.engine import Engine
 from rainband.state.binding import unbind_tables
-from rainband.testing.bolt_inputs import BoltInput, read_inputs
+from rainband.testing.bolt_inputs import BoltInput, name_inputs, read_inputs
 from rainband.testing.completion import (
     CHECK_S,
     ERRORS_MAX,
@@ -75,6 +76,7 @@ class BoltRun(list[tuple[Any, ...]]):
         return self._running.failed(BOLT)
 
 
+@explain_function
 def run_bolt(
     bolt: Bolt,
     rows: Sequence[object] | Mapping[Any, Sequence[object]],
@@ -117,7 +119,7 @@ def run_bolt(
     timeout_s = in_seconds(timeout_s)
     if isinstance(bolt, Bolt):
         vars(bolt).update(timedeltas_in_seconds(bolt))  # in place, because the caller looks at this instance
-    inputs = read_inputs(bolt, rows if isinstance(rows, Mapping) else {component: rows}, fields, key, event_time)
+    inputs = read_inputs(bolt, name_inputs(rows, component), fields, key, event_time)
     topology = topology_around(bolt, inputs, config or {})
     sources: dict[str, Any] = {each.subscription.source: topology.load(each.subscription.source) for each in inputs}
     for source in sources.values():

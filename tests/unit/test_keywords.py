@@ -4,7 +4,22 @@ import inspect
 
 import pytest
 
-from rainband import Days, InvalidTopology, Sliding, State, TopologyBuilder, Tumbling, sinks, sources, tables
+from rainband import (
+    Bolt,
+    Days,
+    InvalidTopology,
+    Sliding,
+    State,
+    TopologyBuilder,
+    Tumbling,
+    complete_topology,
+    drive_topology,
+    run_bolt,
+    run_topology,
+    sinks,
+    sources,
+    tables,
+)
 from rainband.aggregates import Count, Sum
 from rainband.formats import Csv
 from rainband.sinks import PrintSink, SqlSink
@@ -53,6 +68,11 @@ def message_of(call, *arguments, **keywords):
         (keyed().write, [PrintSink()], "nmae", "Did you mean 'name'?"),
         (windowed().top, [3], "paralellism", "Did you mean 'parallelism'?"),
         (TopologyBuilder("shop").set_bolt, ["count", Count()], "parallelismHint", "Did you mean 'parallelism'?"),
+        (StreamBuilder, ["shop"], "num_workers", "config={'topology.workers': 2}"),
+        (run_bolt, [Count(), []], "key_by", "Did you mean 'key'?"),
+        (run_topology, [None], "inputs", "Did you mean 'sources'?"),
+        (complete_topology, [None], "timeout", "Did you mean 'timeout_s'?"),
+        (drive_topology, [], "topolgy", "Did you mean 'topology'?"),
     ],
 )
 def test_the_suggestion(call, arguments, keyword, advice):
@@ -75,8 +95,40 @@ def test_every_method_explains_a_wrong_keyword(kind):
     assert all(hasattr(method, "__wrapped__") for method in methods)
 
 
-def test_a_wrong_number_of_arguments_names_the_public_class():
-    assert message_of(Sum, "a", "b").startswith("Sum() takes 2 positional arguments")
+def test_a_wrong_number_of_arguments_names_the_public_class_and_its_parameters():
+    assert message_of(Sum, "a", "b").startswith("Sum() takes only field by position")
+    message = message_of(SqlSink, "sqlite:///shop.db", "orders")
+    assert message.startswith("SqlSink() takes only table by position. Pass anything else by name: delete_if, key,")
+
+
+@pytest.mark.parametrize(
+    ("keyword", "advice"),
+    [("anchors", "derive from ManualBolt"), ("stream_id", "Did you mean 'stream'?"), ("zzz", "stream, time, values")],
+)
+def test_a_wrong_keyword_of_emit(keyword, advice):
+    class Echo(Bolt):
+        outputs = ("item",)
+
+        def execute(self, tup):
+            self.emit(tup.values, **{keyword: 1})
+
+    with pytest.raises(TypeError) as raised:
+        run_bolt(Echo(), [["tea"]])
+    assert str(raised.value) == f"emit() got an unexpected keyword argument {keyword!r}"
+    assert advice in raised.value.__notes__[0]
+
+
+@pytest.mark.parametrize(
+    ("fields", "advice"),
+    [("orders", "the component comes first: write ('orders', ['item'])"), (["item"], "the name of one component")],
+)
+def test_a_list_in_place_of_the_component_of_a_grouping(fields, advice):
+    builder = TopologyBuilder("shop")
+    builder.set_spout("orders", IterableSpout(["tea"], outputs=["item"]))
+    builder.set_bolt("count", Count()).fields_grouping(["item"], fields)
+    with pytest.raises(InvalidTopology) as raised:
+        builder.create_topology()
+    assert advice in str(raised.value)
 
 
 def test_other_type_errors_are_unchanged():

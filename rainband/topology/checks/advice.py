@@ -8,6 +8,8 @@ import traceback
 from collections.abc import Collection, Mapping
 from difflib import get_close_matches
 
+from rainband.keyword_hints import suggest_keyword
+from rainband.keywords import list_keywords
 from rainband.topology.checks.slips import wrong_callbacks
 from rainband.topology.components import Component
 from rainband.topology.state import StateDeclaration
@@ -22,6 +24,11 @@ CHANGE_A_COPY = 'A tuple cannot be changed. Make a dict with {**tup, "name": val
 UNBOUND_STATE = re.compile(r"'(List|Map)?State'")
 DECLARE_STATE = "Declare state in the class body of a StatefulBolt, as in total = State(0), not in prepare or execute"
 EMIT_ARGUMENTS = re.compile(r"[\w.<>]*\bemit\(\) takes .*given\)?")
+# Python's message, and that of compiled code.
+EMIT_KEYWORD = re.compile(
+    r"[\w.<>]*\bemit\(\) got an unexpected keyword argument '(\w+)'.*"
+    r"|'(\w+)' is an invalid keyword argument for emit\(\)"
+)
 EMIT_A_LIST = "Pass the values as one list: self.emit([a, b])"
 # NumPy's own messages, and that of Cython code, as in scikit-learn.
 READ_ONLY_ARRAY = re.compile(r"(destination|array|output|base) is read-only|read-only array")
@@ -65,7 +72,7 @@ def of_error(error: BaseException, in_copy: bool, component: object = None) -> s
     if is_about_unbound_state(error, component):
         return DECLARE_STATE
     if isinstance(error, TypeError):
-        return of_type_error(error)
+        return of_emit_keyword(error, component) or of_type_error(error)
     if fix := of_wrong_thread(error):
         return fix
     if type(error) is ValueError and READ_ONLY_ARRAY.search(str(error)):
@@ -104,6 +111,27 @@ def of_missing_attribute(tup: Tuple, name: str) -> str:
         return "Convert a tuple to a dict with dict(tup)"
     closest = get_close_matches(name, tup.fields, 1) or tup.fields
     return f'Read a field of a tuple with tup["{closest[0]}"]. Its fields are {list(tup.fields)}' if closest else ""
+
+
+def of_emit_keyword(error: TypeError, component: object) -> str:
+    """A hint for a keyword that the component's `emit` does not have, or ''."""
+    match = EMIT_KEYWORD.fullmatch(str(error))
+    emit = getattr(type(component), "emit", None)
+    if match is None or not inspect.isfunction(emit) or "self.emit(" not in failing_lines(error):
+        return ""
+    keyword = match[1] or match[2]
+    known = list_keywords(emit)
+    if known is None or keyword in known:
+        return ""
+    return suggest_keyword(keyword, known) or f"Its keywords are {', '.join(sorted(known))}"
+
+
+def reword(error: BaseException, fix: str) -> None:
+    """Correct Python's message about a call of `emit`, which names one of our classes and counts `self`."""
+    if fix == EMIT_A_LIST:
+        error.args = ("emit() takes one list of values, but several arguments were given",)
+    elif fix and type(error) is TypeError and (match := EMIT_KEYWORD.fullmatch(str(error))):
+        error.args = (f"emit() got an unexpected keyword argument {match[1] or match[2]!r}",)
 
 
 def of_type_error(error: TypeError) -> str:
@@ -169,6 +197,15 @@ def of_missing_method(owner: object, name: str) -> AttributeError:
     if name in ("source", "stream") and "set_spout" in known:
         hint = ". For streams, use a StreamBuilder, from rainband.streams"
     return AttributeError(f"'{type(owner).__name__}' object has no attribute {name!r}{hint}")
+
+
+def of_row(row: object, fields: Collection[str]) -> str:
+    """A hint for a row that is neither a list nor a dict. `fields` are those of its stream."""
+    if not isinstance(row, (str, bytes)):
+        return of_value(row) or "Emit a list, a tuple or a dict"
+    hint = f"For one value, write [{repr(row)[:60]}]"
+    # To iterate over a dict gives its keys.
+    return f"{hint}. For one dict, use emit, because emit_many takes a list of rows" if row in fields else hint
 
 
 def of_value(value: object) -> str:

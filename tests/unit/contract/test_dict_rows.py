@@ -134,3 +134,12 @@ def test_a_missing_or_unknown_field_is_named(row, message):
     with pytest.raises(EmitRefused) as raised:
         run_bolt(Plain(row), [[1]])
     assert message in str(raised.value)
+
+
+def test_one_dict_in_emit_many_is_explained():
+    class Many(Plain):
+        def execute(self, tup):
+            self.emit_many(self.row)
+
+    with pytest.raises(EmitRefused, match="For one dict, use emit"):
+        run_bolt(Many(TEA), [[1]])

@@ -286,3 +286,8 @@ def test_wrong_inputs_are_named(rows, options, message) -> None:
     with pytest.raises(InvalidTopology) as raised:
         run_bolt(Delivered(), rows, **options)
     assert message in str(raised.value)
+
+
+def test_a_row_without_its_list_is_not_taken_for_named_inputs():
+    with pytest.raises(InvalidTopology, match=r"rows is \{'line': 'the rain'\}. Use a list of rows"):
+        run_bolt(Split(), {"line": "the rain"})
