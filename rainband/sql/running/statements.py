@@ -17,6 +17,7 @@ import pyarrow as pa
 
 from rainband.sql.database import FUNCTION_NUMBERS, Connection
 from rainband.sql.running.tables import Arrow
+from rainband.sql.running.views import release_table, show_table
 from rainband.sql.syntax import quote
 
 FEW_ROWS = 2000
@@ -38,19 +39,19 @@ class Statement:
         self.kept: KeptPlan | None = None
 
     @cached_property
-    def execute(self) -> str:
+    def execute(self) -> Any:
         """It is prepared at its first use, when its tables are there."""
         return _prepared(self.connection, self.sql)
 
     def scan(self, tables: Tables) -> Any:
         """Always in the same way, as the search for bad rows needs it."""
         for name, table in tables.items():
-            self.connection.register(name, table)
-        result = self.connection.sql(self.execute)
-        for name, table in tables.items():
-            if len(table) > FEW_ROWS:  # or it would stay in memory until the next one comes
-                self.connection.unregister(name)
-        return result
+            show_table(self.connection, name, table)
+        try:
+            return self.connection.execute(self.execute)
+        finally:
+            for name in tables:
+                release_table(self.connection, name)
 
     def run(self, tables: Tables) -> Any:
         """In the cheapest way."""
@@ -87,9 +88,7 @@ class KeptPlan:
         self.schemas = {name: table.schema for name, table in tables.items()}
         self.lists: dict[str, Any] = {}
         views = ", ".join([f"{name} AS NOT MATERIALIZED ({self._view(name, table)})" for name, table in tables.items()])
-        (self.execute,) = connection.extract_statements(_prepared(connection, f"WITH {views} {sql}"))
-        # For few rows, the copy of which DuckDB warns costs less than the relation that it recommends.
-        warnings.filterwarnings("ignore", "Arrow output on a DB-API result")
+        self.execute = _prepared(connection, f"WITH {views} {sql}")
 
     def _view(self, name: str, table: Arrow) -> str:
         connection: Any = self.connection
@@ -109,10 +108,13 @@ class KeptPlan:
         return self.connection.execute(self.execute)
 
 
-def _prepared(connection: Connection, sql: str) -> str:
+def _prepared(connection: Connection, sql: str) -> Any:
     name = f"statement{next(FUNCTION_NUMBERS)}"
     connection.execute(f"PREPARE {name} AS {sql}")
-    return f"EXECUTE {name}"
+    # The relation that DuckDB recommends instead makes the same copy of a prepared statement's rows, and costs more.
+    warnings.filterwarnings("ignore", "Arrow output on a DB-API result")
+    (statement,) = connection.extract_statements(f"EXECUTE {name}")
+    return statement
 
 
 def _is_plain(table: Arrow) -> bool:

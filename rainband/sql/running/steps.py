@@ -29,6 +29,7 @@ from rainband.sql.running.bad_rows import ROW_ERRORS, bad_rows, by_halving
 from rainband.sql.running.broken_functions import BROKEN_ROWS, FunctionWatch
 from rainband.sql.running.statements import FEW_ROWS, Statement, Tables
 from rainband.sql.running.tables import Arrow, with_column, without
+from rainband.sql.running.views import show_table
 
 Result = TypeVar("Result")
 SAMPLE_ROWS = 200
@@ -82,7 +83,7 @@ class Step:
                 raise
             attempt([])  # raises if no row is to blame
             self._try_sample(table, fetch)
-            self.connection.register(INPUT, table)
+            show_table(self.connection, INPUT, table)
             bad = bad_rows(self.connection, self.statements, attempt, len(table)) | known
         return run(without(table, list(bad))), dict(sorted(bad.items()))
 

@@ -1,6 +1,7 @@
 """What makes small batches cheap, and keeps large ones small."""
 
 import pickle
+import weakref
 from itertools import pairwise
 
 import pyarrow as pa
@@ -28,6 +29,24 @@ def test_a_kept_plan_gives_what_a_scan_gives(values):
 def test_a_kept_plan_does_not_keep_the_time():
     statement, tables = Statement(connect(), "SELECT now() FROM given"), {"given": pa.table({"n": [1]})}
     assert len({statement.run(tables).fetchall()[0] for _ in range(10)}) == 10
+
+
+def test_each_scan_reads_its_own_table_whatever_had_that_name_before():
+    connection = connect()
+    pairs = Statement(connection, "SELECT a.n, b.n FROM given a JOIN given b ON a.n < b.n")
+    other = Statement(connection, "SELECT * FROM given")
+    assert pairs.scan({"given": pa.table({"n": [1, 2]})}).fetchall() == [(1, 2)]
+    assert other.scan({"given": pa.table({"word": ["a"], "n": [0.5]})}).fetchall() == [("a", 0.5)]
+    assert pairs.scan({"given": pa.table({"n": [4, 3]})}).fetchall() == [(3, 4)]
+
+
+def test_a_scan_does_not_keep_its_table():
+    statement = Statement(connect(), "SELECT sum(n) FROM given")
+    table = pa.table({"n": [1, 2]})
+    reference = weakref.ref(table)
+    assert statement.scan({"given": table}).fetchall() == [(3,)]
+    del table
+    assert reference() is None
 
 
 def test_a_checkpoint_saves_the_rows_of_a_bucket_without_the_others():
