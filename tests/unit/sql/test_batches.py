@@ -49,8 +49,9 @@ def test_a_scan_does_not_keep_its_table():
     assert reference() is None
 
 
-def test_a_checkpoint_saves_the_rows_of_a_bucket_without_the_others():
-    table = pa.table({"key": range(10_000)})
+@pytest.mark.parametrize("chunks", [1, 2])
+def test_a_checkpoint_saves_the_rows_of_a_bucket_without_the_others(chunks):
+    table = pa.concat_tables([pa.table({"key": range(10_000)})] * chunks)
     assert sum([len(pickle.dumps(rows)) for _, rows in by_bucket(table, ["key"], 8)]) < 1.2 * table.nbytes
 
 
