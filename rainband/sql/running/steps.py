@@ -81,6 +81,7 @@ class Step:
         except ROW_ERRORS:
             if any(watch.calls.refusal for watch in self.watches):
                 raise
+            table = table.combine_chunks()  # or each attempt would do that again
             attempt([])  # raises if no row is to blame
             self._try_sample(table, fetch)
             show_table(self.connection, INPUT, table)
