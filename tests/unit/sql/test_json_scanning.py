@@ -19,6 +19,7 @@ from kit.arrow_json import (
 )
 from rainband import LocalCluster
 from rainband.formats.arrow_json import scanning
+from rainband.formats.converting import Converter
 from rainband.sql import Query
 
 needs_scanner = pytest.mark.skipif(scanning.scan_records is None, reason="the scanner is not compiled")
@@ -37,6 +38,7 @@ def decoder_for(request, monkeypatch):
     def prepare(kind):
         if request.param == "pyarrow":
             monkeypatch.setattr(get_decoder(kind).scanner, "plan", None)
+            monkeypatch.setattr(get_decoder(kind).text_scanner, "plan", None)
         return get_decoder(kind)
 
     return prepare
@@ -99,6 +101,28 @@ def test_a_record_does_not_depend_on_its_neighbours(decoder_for, kind, text, exp
         if expected is not REFUSED:
             value = table["the_value"][0].as_py()
             assert repr(UUID(value) if kind == "UUID" else value) == repr(expected)
+
+
+@needs_scanner
+@pytest.mark.parametrize(
+    ("kind", "text"),
+    [("TIMESTAMP WITH TIME ZONE", "2026-05-01T10:00:00+0200"), ("TIMESTAMP", "2026-05-01"), ("UUID", "0" * 32)],
+)
+def test_other_spellings_of_times_and_uuids_need_no_second_parser(monkeypatch, kind, text):
+    decoder = get_decoder(kind)
+    monkeypatch.setattr(decoder, "_parse_json", None)
+    monkeypatch.setattr(decoder, "_decode_singly", None)
+    check_decoding(decoder, [make_block(decoder, [f'{{"id":1,"the_value":"{text}"}}'.encode()] * 8)])
+
+
+def test_nanoseconds_do_not_make_nested_values_be_converted_singly(monkeypatch):
+    decoder = make_decoder({"seen": "TIMESTAMP", "tags": "BIGINT[]", "home": "STRUCT(zip BIGINT)", "extra": "JSON"})
+    monkeypatch.setattr(Converter, "_convert", None)
+    record = b'{"seen":"2026-05-01T10:00:00.123456789","tags":[1],"home":{"zip":2},"extra":{"a":3}}'
+    table, bad = decoder.decode([make_block(decoder, [record] * 20)])
+    assert bad == []
+    seen = datetime(2026, 5, 1, 10, 0, 0, 123456)
+    assert table.to_pylist() == [{"seen": seen, "tags": [1], "home": {"zip": 2}, "extra": '{"a":3}'}] * 20
 
 
 def test_a_blank_message_does_not_make_up_for_one_with_two_objects(decoder_for):
