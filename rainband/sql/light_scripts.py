@@ -12,6 +12,7 @@ from rainband.buckets import local_path
 from rainband.sinks import FileSink
 from rainband.sql.planning.binder import aggregates_in
 from rainband.sql.planning.expansion import window_of
+from rainband.sql.planning.ordering import COLLECTING
 from rainband.sql.planning.script import Output, Script
 from rainband.sql.syntax import Node, function_name
 
@@ -23,6 +24,8 @@ def is_light(script: Script) -> bool:
         return False
     queries = [query for _, query in script.written_queries]
     nodes = [node for query in queries for node in query.walk()]
+    if any(function_name(node) in COLLECTING for node in nodes):  # their results are as large as their input
+        return False
     table_names = [node.name for node in nodes if isinstance(node, exp.Table)]
     reads_table_twice = len(set(table_names)) < len(table_names)
     return all(map(_has_aggregate, queries)) and not reads_table_twice and not any(map(_multiplies_rows, nodes))

@@ -28,8 +28,9 @@ from rainband.sql.planning.waiting import looks_back, over_earlier_rows
 from rainband.sql.syntax import Node, QueryRefused, at, column, columns_in, function_name, label, listed, quote, text
 
 TOP_N = "For the top n of each window, write QUALIFY row_number() OVER (PARTITION BY window_end ORDER BY ...) <= n"
+COLLECTING = ("list", "array_agg", "string_agg", "group_concat", "listagg", "json_group_array", "json_group_object")
 BY_ORDER = (
-    *("list", "array_agg", "string_agg", "group_concat", "listagg", "json_group_array", "json_group_object"),
+    *COLLECTING,
     *("first", "last", "any_value", "arbitrary", "first_value", "last_value", "nth_value", "fill", *BY_POSITION),
 )
 

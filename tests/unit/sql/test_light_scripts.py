@@ -41,6 +41,8 @@ def write_script(select, sink=TO_FILES):
         (COUNT_IN.format("HOP(clicks, seen, INTERVAL 1 MINUTE, INTERVAL 1 HOUR)"), False),
         ("SELECT page FROM HOP(clicks, seen, INTERVAL 1 MINUTE, INTERVAL 1 HOUR)", False),
         ("SELECT page FROM clicks", False),
+        ("SELECT list(page) AS pages FROM TUMBLE(clicks, seen, INTERVAL 1 HOUR) GROUP BY window_end", False),
+        ("SELECT string_agg(page, ',') AS pages FROM TUMBLE(clicks, seen, INTERVAL 1 HOUR) GROUP BY window_end", False),
         ("SELECT max(tag) AS tag FROM (SELECT unnest(tags) AS tag FROM clicks)", False),
         ("SELECT max(tag) AS tag FROM clicks, unnest(tags) AS items(tag)", False),
         ("SELECT max(title) AS title FROM clicks JOIN pages USING (page)", False),
