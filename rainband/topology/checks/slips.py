@@ -210,7 +210,8 @@ def has_own_attributes(component: object) -> bool:
         return False
     members = _members(component)
     values = {name: value for name, value in (members | vars(component)).items() if not name.startswith("__")}
-    if any(not inspect.isroutine(value) and not hasattr(Bolt, name) for name, value in values.items()):
+    options = {*dir(Bolt), *CALL_OPTIONS}
+    if any(not inspect.isroutine(value) and name not in options for name, value in values.items()):
         return True
     trees = [tree_of(function) for function in functions_in(list(members.values()))]
     nodes = [node for tree in filter(None, trees) for node in ast.walk(tree)]

@@ -187,6 +187,7 @@ def test_a_metric_is_no_attribute_that_a_crash_loses():
             self.last = tup
 
     assert find_plain_bolts(chain(Counts())) == []
+    assert find_plain_bolts(chain(having(Counts, gives_up_on=(KeyError,))())) == []
     assert find_plain_bolts(chain(Remembers())) == find_plain_bolts(chain(having(Counts, seen=set())())) == ["1"]
 
 
