@@ -58,6 +58,19 @@ def test_catch_up_ends_at_the_commits_that_existed_at_its_start(lake):
     assert run(spout, table.reader.position)[::2] == ([(4, 40)], "")
 
 
+def test_a_run_without_rows_saves_where_the_next_one_begins(tmp_path):
+    lake = Delta(tmp_path)
+    lake.create(ORDERS)
+    topology = keeping(lake.spout(catch_up=True, snapshot=False))
+    rarely = {"topology.checkpoint.interval.secs": 10}
+    for row, expected, config in [((1, 10), [], rarely), ((2, 20), [(2, 20)], QUICK)]:
+        lake.append(row)
+        with LocalCluster(state=tmp_path / "state") as cluster:
+            running = cluster.submit(topology, config=config)
+            running.wait_drained(60)
+            assert kept(running) == expected
+
+
 def test_a_resumed_run_says_that_it_leaves_out_commits(lake):
     spout = fill(lake).spout()
     _, position, _ = run(spout)
