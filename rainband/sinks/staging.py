@@ -14,8 +14,8 @@ from __future__ import annotations
 import re
 import unicodedata
 from collections import Counter
-from collections.abc import Iterable, Iterator
-from tempfile import SpooledTemporaryFile
+from collections.abc import Iterable
+from contextlib import closing
 from typing import NamedTuple
 
 import msgspec
@@ -24,11 +24,11 @@ from rainband import Batch
 from rainband.formats import Raw
 from rainband.formats.encoding import Layout, join_pieces
 from rainband.sinks.folders import Folder, find_same_folder
+from rainband.sinks.spool import Spool
 
 STAGED = ".staged"
 STAGED_BATCH = re.compile(r"\.(.+-\d+)")
 MARK = re.compile(r"\.(.+)\.(\d+)\.published")
-MEMORY_BYTES = 32 << 20
 
 
 class Piece(NamedTuple):
@@ -41,17 +41,11 @@ class Piece(NamedTuple):
 
 def publish(folder: Folder, name: str, pieces: Iterable[Piece]) -> list[str]:
     """Write a file per partition and layout, and return the partitions. The same pieces always give the same files."""
-    places: dict[str, dict[tuple[Layout, int], list[tuple[int, int]]]] = {}
-    with SpooledTemporaryFile(MEMORY_BYTES) as spool:
-
-        def read(spans: list[tuple[int, int]]) -> Iterator[bytes]:
-            for start, size in spans:
-                spool.seek(start)
-                yield spool.read(size)
-
+    places: dict[str, dict[tuple[Layout, int], list[int]]] = {}
+    with closing(Spool()) as spool:
         for number, (partition, layout, data) in enumerate(pieces):
             apart = number if layout.suffix == Raw.suffix else 0  # a raw value is a whole file
-            places.setdefault(partition, {}).setdefault((layout, apart), []).append((spool.tell(), spool.write(data)))
+            places.setdefault(partition, {}).setdefault((layout, apart), []).append(spool.add(data))
         spellings: dict[str, list[str]] = {}
         file_counts: Counter[str] = Counter()
         for partition, files in places.items():
@@ -60,9 +54,9 @@ def publish(folder: Folder, name: str, pieces: Iterable[Piece]) -> list[str]:
             similar = spellings.setdefault(unicodedata.normalize("NFD", partition.casefold()), [])
             place = find_same_folder(folder, partition, similar)
             similar.append(partition)
-            for number, ((layout, _), spans) in enumerate(files.items(), file_counts[place]):
+            for number, ((layout, _), spooled) in enumerate(files.items(), file_counts[place]):
                 with folder.writing(f"{partition}{name}{f'_{number}' if number else ''}{layout.suffix}") as file:
-                    join_pieces(layout, read(spans), len(spans), file)
+                    join_pieces(layout, spool.read(spooled), len(spooled), file)
             file_counts[place] += len(files)
     return list(places)
 

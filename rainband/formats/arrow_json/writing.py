@@ -7,6 +7,7 @@ from functools import lru_cache
 from typing import Any, NamedTuple
 
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from rainband.formats.json_writing import encode_objects, json_column, json_lines
 from rainband.topology.table_rows import TableRows, list_values
@@ -81,8 +82,7 @@ def _make_prefixes(names: tuple[str, ...]) -> list[bytes]:
 def _describe_column(name: str, prefix: bytes, chunks: Any, times: str | None) -> Column:
     kind = _choose_kind(chunks.type, times)
     if kind is Kind.ENCODED:
-        lines = encode_objects(json_column(name, list_values(chunks), times), times)
-        return Column(kind, prefix, lines)
+        return Column(kind, prefix, encode_objects(_list_json_values(name, chunks, times), times))
     array = chunks.chunk(0) if chunks.num_chunks == 1 else pa.concat_arrays(chunks.chunks)
     if kind is Kind.INTEGER and array.type != pa.int64():
         array = array.cast(pa.int64())
@@ -99,6 +99,14 @@ def _describe_column(name: str, prefix: bytes, chunks: Any, times: str | None) -
         separator=b"T" if times == "iso" else b" ",
         zone=zone if kind is Kind.TIMESTAMP and array.type.tz else b"",
     )
+
+
+def _list_json_values(name: str, chunks: Any, times: str | None) -> list[Any]:
+    """Return the values for msgspec. Finite doubles need no conversion, and Arrow checks that for all at once."""
+    values = list_values(chunks)
+    if pa.types.is_float64(chunks.type) and pc.all(pc.is_finite(chunks)).as_py():
+        return values
+    return json_column(name, values, times)
 
 
 def _choose_kind(arrow_type: Any, times: str | None) -> Kind:
