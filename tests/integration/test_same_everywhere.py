@@ -101,6 +101,9 @@ def fail(name):
 async def fail_later(name):
     fail(name)
 
+async def refresh():  # with its own line, because workers merge the errors of one line
+    raise ConnectionResetError("refresh has failed")
+
 def run(thread):
     thread.start()
     thread.join()
@@ -145,7 +148,7 @@ class Threads(Bolt):
 
 class Tasks(Bolt):
     async def prepare(self, context):
-        self.task = asyncio.create_task(fail_later("refresh"))
+        self.task = asyncio.create_task(refresh())
 
     async def execute(self, tup):
         asyncio.create_task(fail_later("upload"))
