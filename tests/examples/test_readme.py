@@ -39,8 +39,8 @@ def test_the_install_from_a_clone_runs_the_first_job(tmp_path):
 
 def test_the_table_of_speed_has_the_stored_results():
     results = json.loads((ROOT / "docs" / "benchmarks" / "results.json").read_text())
-    for name in "everyday", "whole-jobs":
-        assert f"Measured with rainband {results['runs'][name]['rainband']} " in README
+    for name, words in ("everyday", "Count words into SQLite with"), ("whole-jobs", "Measured with rainband"):
+        assert f"{words} {results['runs'][name]['rainband']}" in README
         assert results["runs"][name]["build"] in README
 
     cells = [results["everyday"]["rounds"]["words"][engine] for engine in ("streams", "pathway", "loop")]
