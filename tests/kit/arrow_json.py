@@ -92,6 +92,16 @@ def spell_decimal(random):
     return random.choice([text, f'"{text}"'])
 
 
+def wide_decimal_of(scale):
+    def spell(random):
+        whole = random.randrange(10 ** random.randint(0, 38 - scale))
+        fraction = "".join(random.choices(random.choice(["0123456789", "0", "9"]), k=random.randint(0, scale)))
+        text = f"{random.choice(['', '-'])}{whole}.{fraction}".removesuffix(".")
+        return random.choice([text, f'"{text}"'])
+
+    return spell
+
+
 def draw_date(random):
     return date.fromordinal(random.choice([1, date.max.toordinal(), *[random.randint(1, date.max.toordinal())] * 8]))
 
@@ -133,6 +143,7 @@ SPELLERS = {  # of plain values
     "DOUBLE": spell_double,
     "DECIMAL(9,3)": spell_decimal,
     "DECIMAL(38,18)": spell_decimal,
+    **{f"DECIMAL(38,{scale})": wide_decimal_of(scale) for scale in (0, 9, 20, 38)},
     "VARCHAR": spell_text,
     "UUID": lambda random: random.choice([str.lower, str.upper])(f'"{UUID(int=random.getrandbits(128))}"'),
     "DATE": lambda random: f'"{draw_date(random)}"',
@@ -246,6 +257,16 @@ def draw_double(random):
     return random.choice([any_bits, any_bits, round(random.uniform(-99, 99), 2), -0.0, 1e16, math.nan, -math.inf])
 
 
+def draw_plain_double(random):
+    """One that needs no exponent, with any number of digits or bits."""
+    magnitude = 10 ** random.uniform(-3.9, 14.9)
+    mantissa, exponent = math.frexp(magnitude)
+    bits = random.randint(10, 53)
+    short = float(f"{magnitude:.{random.randint(2, 16)}g}")
+    value = random.choice([magnitude, short, math.ldexp(round(math.ldexp(mantissa, bits)), exponent - bits), 0.0])
+    return random.choice([value, -value])
+
+
 def draw_micros(random):
     step = random.choice([1, 1000, 1_000_000, DAY_MICROS])
     return draw_integer(random, FIRST_DAY * DAY_MICROS, (LAST_DAY + 1) * DAY_MICROS - 1) // step * step
@@ -306,4 +327,7 @@ def check_random_table(random):
     size = random.randint(1, 30)
     names = [f"{draw_text(random)}{index}" for index in range(len(kinds))]
     table = pa.table([draw_array(random, kind, size) for kind in kinds], names)
+    if random.random() < 0.5:
+        doubles = [draw_plain_double(random) if random.random() < 0.9 else None for _ in range(size + 1)]
+        table = table.append_column("plain", pa.array(doubles, pa.float64())[1:])
     check_writing(table, random.choice([None, None, "iso", "iso", "ms"]))

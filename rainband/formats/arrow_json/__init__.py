@@ -3,6 +3,7 @@
     scanning.py, scanner.c    plain records become columns
     writing.py, writer.c      columns become JSON Lines
     text.h, numbers.h, times.h    single values, in both directions
+    doubles.h                 the shortest digits of a double
     columns.h, keys.h         the columns that the scanner fills, and the field of each key
     buffers.h                 growing output, and the conventions of the C code
 

@@ -96,7 +96,7 @@ static bool open_column(Column *column, PyObject *plan) {
     }
     Py_ssize_t child_count = PyTuple_GET_SIZE(children);
     bool has_valid_width = column->width >= 0 && column->width <= (int)sizeof(int128);
-    bool has_valid_scale = column->scale >= 0 && column->scale <= DIGITS_MAX;
+    bool has_valid_scale = column->scale >= 0 && column->scale < WIDE_DIGITS_MAX;
     if (!has_valid_width || !has_valid_scale || (column->kind == LIST && child_count != 1)) {
         PyErr_SetString(PyExc_ValueError, "the plan has an invalid column");
         return false;

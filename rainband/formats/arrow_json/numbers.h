@@ -116,6 +116,24 @@ static inline bool convert_to_units(const Number *number, int scale, int128 *uni
     return true;
 }
 
+/* The same for any `scale` and any number of digits, which stop at `end`. The result must have room in 128 bits. */
+static inline bool convert_to_wide_units(const Number *number, Cursor end, int scale, int128 *units) {
+    if (number->has_exponent || number->decimals > scale) {
+        return false;
+    }
+    int128 magnitude = 0;
+    for (Cursor at = number->text; at < end; at++) {
+        if (is_digit(*at)) {
+            magnitude = magnitude * 10 + (*at - '0');
+        }
+    }
+    for (int decimals = number->decimals; decimals < scale; decimals++) {
+        magnitude *= 10;
+    }
+    *units = number->is_negative ? -magnitude : magnitude;
+    return true;
+}
+
 /* Return the double that is nearest to the quotient. `divisor` is one of POWERS_OF_TEN, which are exact as doubles. */
 static inline double divide_exactly(uint64_t digits, uint64_t divisor) {
     if (digits < UINT64_C(1) << DBL_MANT_DIG) {

@@ -100,7 +100,10 @@ static inline Cursor read_decimal(Column *column, Cursor at) {
     if (at == NULL || number.digit_count - number.decimals > column->maximum) {
         return NULL;
     }
-    if (!convert_to_units(&number, column->scale, &units) || !append_integer(column, units)) {
+    bool is_wide = column->scale > DIGITS_MAX || number.digit_count > DIGITS_MAX;
+    bool is_converted = is_wide ? convert_to_wide_units(&number, at, column->scale, &units)
+                                : convert_to_units(&number, column->scale, &units);
+    if (!is_converted || !append_integer(column, units)) {
         return NULL;
     }
     return is_quoted ? skip_literal(at, "\"") : at;

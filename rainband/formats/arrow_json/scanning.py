@@ -20,7 +20,6 @@ try:
 except ImportError:
     scan_records = None  # type: ignore[assignment]
 
-SCALE_MAX = 19  # so that the factor of a decimal has 64 bits
 INTEGER_MAX = 2**63 - 1
 NAME_END = b"\xff"
 
@@ -116,7 +115,7 @@ def _plan_column(kind: Any) -> Plan:
     if pa.types.is_integer(kind):
         limits = np.iinfo(str(kind))
         return Plan(Kind.INTEGER, width=kind.byte_width, minimum=limits.min, maximum=min(limits.max, INTEGER_MAX))
-    if pa.types.is_decimal128(kind) and kind.scale <= SCALE_MAX:
+    if pa.types.is_decimal128(kind):
         return Plan(Kind.DECIMAL, width=kind.byte_width, scale=kind.scale, maximum=kind.precision - kind.scale)
     if pa.types.is_timestamp(kind) and kind.unit == "us":
         return Plan(Kind.TIMESTAMP, width=kind.byte_width)

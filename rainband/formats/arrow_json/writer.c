@@ -4,12 +4,13 @@
    Python object for each value, which is most of the cost.
 
    Run tools/fuzz_json.py after any change in this folder. buffers.h has the conventions. */
+#include "doubles.h"
 #include "numbers.h"
 #include "text.h"
 #include "times.h"
 
 /* As `Kind` in writing.py. */
-typedef enum { BOOLEAN, INTEGER, DECIMAL, TEXT, DATE, TIMESTAMP, ENCODED } Kind;
+typedef enum { BOOLEAN, INTEGER, DECIMAL, TEXT, DATE, TIMESTAMP, ENCODED, DOUBLE } Kind;
 
 typedef struct {
     /* From its `Column` in writing.py, which describes them. */
@@ -87,11 +88,14 @@ static inline bool write_non_null(Buffer *output, Column *column, Py_ssize_t ind
     int32_t days;
     int64_t number;
     int128 units;
+    double real;
     switch (column->kind) {
     case BOOLEAN:
         return load_bit(values, index, &bit) && (bit ? write_literal(output, "true") : write_literal(output, "false"));
     case INTEGER:
         return load_item(values, index, &number, sizeof(number)) && write_integer(output, number);
+    case DOUBLE:
+        return load_item(values, index, &real, sizeof(real)) && write_double(output, real);
     case DECIMAL:
         return load_item(values, index, &units, sizeof(units)) && write_decimal(output, units, column->scale);
     case TEXT:

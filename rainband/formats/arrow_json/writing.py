@@ -6,6 +6,7 @@ from enum import IntEnum
 from functools import lru_cache
 from typing import Any, NamedTuple
 
+import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
@@ -18,6 +19,8 @@ except ImportError:
     write_lines = None  # type: ignore[assignment]
 
 ROWS_AT_ONCE = 4096
+DOUBLE_MIN = 1e-4  # of the magnitudes that the writer formats, as in `doubles.h`
+DOUBLE_LIMIT = 1e15
 
 
 class Kind(IntEnum):
@@ -30,6 +33,7 @@ class Kind(IntEnum):
     DATE = 4
     TIMESTAMP = 5
     ENCODED = 6
+    DOUBLE = 7
 
 
 class Column(NamedTuple):
@@ -80,7 +84,7 @@ def _make_prefixes(names: tuple[str, ...]) -> list[bytes]:
 
 
 def _describe_column(name: str, prefix: bytes, chunks: Any, times: str | None) -> Column:
-    kind = _choose_kind(chunks.type, times)
+    kind = _choose_kind(chunks, times)
     if kind is Kind.ENCODED:
         return Column(kind, prefix, encode_objects(_list_json_values(name, chunks, times), times))
     array = chunks.chunk(0) if chunks.num_chunks == 1 else pa.concat_arrays(chunks.chunks)
@@ -109,12 +113,14 @@ def _list_json_values(name: str, chunks: Any, times: str | None) -> list[Any]:
     return json_column(name, values, times)
 
 
-def _choose_kind(arrow_type: Any, times: str | None) -> Kind:
-    """Doubles are left to msgspec, which is fast at finding their shortest digits, and decides how they are spelled."""
+def _choose_kind(chunks: Any, times: str | None) -> Kind:
+    arrow_type = chunks.type
     if pa.types.is_string(arrow_type):
         return Kind.TEXT
     if pa.types.is_integer(arrow_type) and not pa.types.is_uint64(arrow_type):
         return Kind.INTEGER
+    if pa.types.is_float64(arrow_type) and _are_plain_doubles(chunks):
+        return Kind.DOUBLE
     if pa.types.is_boolean(arrow_type):
         return Kind.BOOLEAN
     if pa.types.is_decimal128(arrow_type):
@@ -124,3 +130,10 @@ def _choose_kind(arrow_type: Any, times: str | None) -> Kind:
     if pa.types.is_timestamp(arrow_type) and arrow_type.unit == "us" and times != "ms":
         return Kind.TIMESTAMP
     return Kind.ENCODED
+
+
+def _are_plain_doubles(chunks: Any) -> bool:
+    """Whether all are finite and need no exponent. The spelling of the others is left to msgspec."""
+    magnitudes = np.abs(chunks.drop_null().to_numpy())
+    is_within = (magnitudes >= DOUBLE_MIN) & (magnitudes < DOUBLE_LIMIT)
+    return bool(np.all(is_within | (magnitudes == 0)))

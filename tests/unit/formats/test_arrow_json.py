@@ -1,8 +1,10 @@
 """The compiled writer gives the bytes of the Python one, and the C code of `arrow_json` builds without warnings."""
 
+import math
 import shutil
 from random import Random
 
+import numpy as np
 import pyarrow as pa
 import pytest
 
@@ -39,6 +41,21 @@ def test_random_tables_are_written_as_in_python():
 def test_every_day_of_a_cycle_of_leap_years_is_written_as_in_python():
     days = [*range(FIRST_DAY, FIRST_DAY + 401 * 366), *range(LAST_DAY - 366, LAST_DAY + 1)]
     check_writing(pa.table({"day": pa.array(days, pa.date32())}), None)
+
+
+@needs_writer
+def test_the_doubles_around_each_power_of_two_and_ten_are_written_as_in_python(monkeypatch):
+    monkeypatch.setattr(writing, "list_values", None)
+    powers = np.array([*[2.0**power for power in range(-13, 50)], *[float(f"1e{power}") for power in range(-4, 16)]])
+    doubles = (powers.view(np.int64)[:, None] + np.arange(-20, 21)).ravel().view(np.float64)
+    doubles = [0.0, -0.0, *doubles[(doubles >= 1e-4) & (doubles < 1e15)].tolist()]
+    lines = b"".join(writing.encode_table(make_rows(pa.table({"x": doubles})), None))
+    assert lines.decode().splitlines() == [f'{{"x":{double!r}}}' for double in doubles]
+
+
+@pytest.mark.parametrize("double", [math.nextafter(1e-4, 0), 1e15, -1e300, 5e-324, math.nan, math.inf])
+def test_any_double_may_be_among_plain_ones(double):
+    check_writing(pa.table({"value": [0.1, double, None, 2.0]}), None)
 
 
 @needs_writer

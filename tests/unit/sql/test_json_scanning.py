@@ -63,6 +63,18 @@ def test_the_scanner_takes_every_plain_record(kind):
 
 
 @needs_scanner
+@pytest.mark.parametrize("scale", [0, 9, 20, 38])
+def test_the_scanner_leaves_a_decimal_with_one_digit_too_many(scale):
+    whole = "9" * (38 - scale) or "0"
+    largest = f"{whole}.{'9' * scale}".removesuffix(".")
+    texts = [largest, f"-{largest}", f"1{'0' * (38 - scale)}", f"{whole}.{'1' * (scale + 1)}"]
+    records = [f'{{"the_value":{text}}}'.encode() for text in texts]
+    scanned = get_decoder(f"DECIMAL(38,{scale})").scanner.scan([records], allows_other_keys=True, others_max=4)
+    assert list(map(str, scanned.table["the_value"].to_pylist())) == texts[:2]
+    assert scanned.others == [2, 3]
+
+
+@needs_scanner
 def test_the_scanner_lists_the_other_records_and_the_unread_keys():
     scanner = get_decoder("VARCHAR").scanner
     records = [b'{"id":1,"\\u00e9":0}', None, b'{"the_value":"\xff"}', b'{"id":2,"id":3}', b'{"id":4}\n', b"{}"]
