@@ -52,8 +52,9 @@ def head_of(body: bytes | memoryview) -> Head | None:
     return Head(kind == BLOCK, task, str(body[TABLE_HEAD.size : size], "utf-8"), first, last, size)
 
 
-def framed(data: bytes) -> bytes:
-    return HEAD.pack(len(data), crc32(data)) + data
+def framed(data: bytes, head: bytes = b"") -> bytes:
+    """A record whose body is `head` and `data`. They come apart so that large data is copied only once."""
+    return HEAD.pack(len(head) + len(data), crc32(data, crc32(head))) + head + data
 
 
 def bodies_in(names: Iterable[str], read: Callable[[str], bytes], skipped: Container[str] = ()) -> Iterator[bytes]:

@@ -9,6 +9,7 @@ So a restore, a deploy and a dead letter never meet a table. Each row counts as 
 
 from __future__ import annotations
 
+import io
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -90,11 +91,10 @@ class TableRows(Sequence[Tuple]):
         """Return the table in Arrow's streaming format. A pickle of a slice would contain the whole table."""
         import pyarrow
 
-        stream = pyarrow.BufferOutputStream()
+        stream = io.BytesIO()  # which gives its bytes without another copy
         with pyarrow.ipc.new_stream(stream, self.table.schema) as writer:
             writer.write_table(self.table)
-        data: bytes = stream.getvalue().to_pybytes()
-        return data
+        return stream.getvalue()
 
 
 class TableOutlet(Protocol):
