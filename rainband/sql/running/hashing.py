@@ -46,9 +46,24 @@ def among(table: Arrow, hashes: Any, *, invert: bool = False) -> Arrow:
 
 def are_lone(rows: Arrow, others: Arrow) -> Any:
     """For each of the `rows`, whether no other row of the two tables has its hash."""
-    hashes = np.concatenate([table[HASH].to_numpy() for table in (rows, others)])
-    _, places, counts = np.unique(hashes, return_inverse=True, return_counts=True)
-    return counts[places[: len(rows)]] == 1
+    hashes = np.sort(np.concatenate([table[HASH].to_numpy() for table in (rows, others)]))
+    repeated = hashes[1:][hashes[1:] == hashes[:-1]]
+    return ~pc.is_in(rows[HASH], pa.array(repeated)).to_numpy()
+
+
+def stable_order(numbers: Any) -> Any:
+    """Return what a stable `argsort` does for numbers that are not negative, several times as fast if they are mixed.
+
+    NumPy's fast sort takes only plain numbers, so each index goes into the low bits of its number. If that has cut
+    bits off, the result is nearly sorted, and a stable sort finishes it in one pass.
+    """
+    index_bits = len(numbers).bit_length()
+    cut_bits = max(0, int(numbers.max(initial=0)).bit_length() + index_bits - 64)
+    packed = numbers.astype(np.uint64) >> np.uint64(cut_bits) << np.uint64(index_bits)
+    packed |= np.arange(len(numbers), dtype=np.uint64)
+    packed.sort()
+    order = packed.view(np.int64) & ((1 << index_bits) - 1)
+    return order[numbers[order].argsort(kind="stable")] if cut_bits else order
 
 
 def _of_all(columns: Sequence[Any], length: int) -> Any:

@@ -14,6 +14,7 @@ import numpy as np
 
 from rainband.sql.database import Connection, empty
 from rainband.sql.plan import HASH, INPUT, WEIGHED, WEIGHT, Columns
+from rainband.sql.running.hashing import stable_order
 from rainband.sql.running.statements import Statement
 from rainband.sql.running.tables import Arrow, combined, filtered, from_bytes, to_bytes
 from rainband.sql.weights import netted, scan
@@ -100,7 +101,7 @@ class Store:
     def sorted(self, table: Arrow) -> Arrow:
         """In the order of hashes, and without most of the rows that cancel."""
         hashes = table[HASH].to_numpy()
-        order = hashes.argsort(kind="stable")
+        order = stable_order(hashes)
         is_deletion = table[WEIGHT].to_numpy()[order] < 0
         if is_deletion.sum() * 2 >= CANCEL_ROWS:
             ordered = hashes[order]
@@ -108,7 +109,7 @@ class Store:
             may_cancel = ((np.bincount(groups, is_deletion) > 0) & (np.bincount(groups) > 1))[groups]
             if may_cancel.sum() >= CANCEL_ROWS:
                 table = self._table([table.take(order[~may_cancel]), self.net(table.take(order[may_cancel]))])
-                order = table[HASH].to_numpy().argsort(kind="stable")
+                order = stable_order(table[HASH].to_numpy())
         return table.take(order)
 
     def net(self, table: Arrow) -> Arrow:

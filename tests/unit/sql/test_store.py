@@ -11,7 +11,7 @@ from rainband.sql import Query
 from rainband.sql.database import connect
 from rainband.sql.plan import HASH, WEIGHT
 from rainband.sql.running import store
-from rainband.sql.running.hashing import hashes_of
+from rainband.sql.running.hashing import are_lone, hashes_of, stable_order
 
 
 class OneBucket(dict):
@@ -77,6 +77,22 @@ def test_hashes_stay_as_they_are_in_stored_state():
         16499909927754528823,
         12124214117649680727,
     ]
+
+
+@pytest.mark.parametrize("size", [0, 1, 2, 255, 256, 1000])
+def test_the_stable_order_keeps_equal_numbers_in_place_and_tells_close_ones_apart(size):
+    dice = np.random.default_rng(size)
+    low_bits = dice.integers(0, 4, size)
+    hashes = dice.choice(np.array([0, 2**40, 2**63, 2**64 - 4], np.uint64), size) + low_bits.astype(np.uint64)
+    for numbers in (hashes, low_bits):
+        assert stable_order(numbers).tolist() == sorted(range(size), key=numbers.tolist().__getitem__)
+
+
+def test_a_row_is_lone_if_neither_table_repeats_its_hash():
+    rows = pa.table({HASH: pa.chunked_array([[2**64 - 1, 5], [2**64 - 2, 5, 7]], pa.uint64())})
+    others = pa.table({HASH: pa.array([2**64 - 2, 9, 9], pa.uint64())})
+    assert are_lone(rows, others).tolist() == [True, False, False, False, True]
+    assert are_lone(rows[:0], others).tolist() == []
 
 
 def test_a_terminal_shows_the_current_rows(capsys):
