@@ -21,6 +21,8 @@ from rainband.sql.plan import (
     PART,
     RESERVE,
     SUMMARY,
+    TIME,
+    WATERMARK,
     WEIGHT,
     Columns,
     DistinctValues,
@@ -29,7 +31,7 @@ from rainband.sql.plan import (
     side_name,
 )
 from rainband.sql.planning.arguments import Arguments
-from rainband.sql.planning.relations import COMPANIONS, Relation, revised, union
+from rainband.sql.planning.relations import Relation, revised, union
 from rainband.sql.planning.reserves import select_leading
 from rainband.sql.syntax import Node, cast, column, function_name, listed, quote, text, verbatim
 from rainband.sql.types import is_number
@@ -42,7 +44,8 @@ SIMPLE = {
     "bool_or": "max",
 }
 ROWS = "__rows"
-IS_PLAIN = "__is_plain"
+BATCH = "__distinct_batch"
+VALUE = "__distinct_value"
 DRIFT_MAX = 10_000  # a sum of floats is made anew when what has passed through it is so many times what is left
 
 
@@ -138,7 +141,8 @@ def _by_distinct_values(
         ]
     merged |= {name: [Simple(own.function, column(names[own.value]))] for name, own in distinct.items()}
     flat = {f"{name} {place}": own for name, pair in merged.items() for place, own in enumerate(pair)}
-    rows, sql = _totals(first.result(), keys, flat, extremes_stay=not rows.changes)
+    grouped = first.result(emits_partials=_may_add_partials(calls))
+    rows, sql = _totals(grouped, keys, flat, extremes_stay=not rows.changes)
     finished = {name: sql[f"{name} 0"] for name in calls}
     for name, own in others.items():
         if own.function == "avg":
@@ -146,6 +150,15 @@ def _by_distinct_values(
         elif own.function == "count":
             finished[name] = f"coalesce({finished[name]}, 0)"
     return rows, finished
+
+
+def _may_add_partials(calls: Mapping[str, Simple]) -> bool:
+    """Whether the second grouping can take the other aggregates batch by batch, instead of their totals.
+
+    Sums cannot, because they may overflow or drift. Without `count(*)`, unchanged results would be emitted again.
+    """
+    has_sums = any(own.function in ("sum", "avg") for own in calls.values())
+    return not has_sums and Simple("count", exp.true()) in calls.values()
 
 
 def _group_by_values(
@@ -171,16 +184,29 @@ def _without_repeats(rows: Relation, keys: Sequence[str], names: Sequence[str]) 
 
     Each has the `keys`, NULL in the remaining columns, and as its weight the number of rows that it stands for.
     """
-    # A column is NULL in the grouping sets that lack it, so IS_PLAIN is true only in the first one.
-    marked = rows.keep(rows.columns, {IS_PLAIN: exp.true()}).before_reordering()
-    others = [name for name in marked.columns if name not in names]
-    sets = ", ".join([f"({listed(others)})", *[f"({listed([*keys, name])})" for name in names]])
+    others = [name for name in rows.columns if name not in names]
     # A value changes the result where it first occurs, and the other aggregates change it until their last row.
-    places = {name: f"CASE WHEN {IS_PLAIN} THEN max({name}) ELSE min({name}) END" for name in (NUMBER, ELEMENT)}
-    companions = dict.fromkeys(COMPANIONS, "NULL") | places | {WEIGHT: "count(*)"}
-    items = listed(rows.columns, *[f"{sql}::BIGINT AS {name}" for name, sql in companions.items()])
-    is_needed = " OR ".join([IS_PLAIN, *[f"{quote(name)} IS NOT NULL" for name in names]])
-    return marked.wrapped(f"SELECT {items} FROM", f"GROUP BY GROUPING SETS ({sets}) HAVING {is_needed}")
+    plain = listed(others, _stand_for_rows("max"))
+    parts = [f"(SELECT {plain} FROM {BATCH} GROUP BY ALL HAVING count(*) > 0)"]
+    for kind in dict.fromkeys([rows.columns[name] for name in names]):
+        parts.append(_select_values(keys, [name for name in names if rows.columns[name] == kind]))
+    items = listed([*rows.columns, NUMBER, ELEMENT, WEIGHT], *[f"NULL::BIGINT AS {name}" for name in (WATERMARK, TIME)])
+    return rows.before_reordering().wrapped(f"WITH {BATCH} AS MATERIALIZED", f"SELECT {items} FROM {together(*parts)}")
+
+
+def _select_values(keys: Sequence[str], names: Sequence[str]) -> str:
+    """A subquery for the distinct values of columns that have one type. They share a hash table, which is costly."""
+    values = f"unnest([{listed(names)}]) AS {VALUE}"
+    owners = f"unnest({list(range(len(names)))}) AS {OWNER}"
+    narrow = f"(SELECT {listed([*keys, NUMBER, ELEMENT], values, owners)} FROM {BATCH})"
+    wide = [f"CASE WHEN {OWNER} = {owner} THEN {VALUE} END AS {quote(name)}" for owner, name in enumerate(names)]
+    items = listed(keys, *wide, _stand_for_rows("min"))
+    return f"(SELECT {items} FROM {narrow} WHERE {VALUE} IS NOT NULL GROUP BY {listed(keys, OWNER, VALUE)})"
+
+
+def _stand_for_rows(function: str) -> str:
+    """The weight of a group, and its place, which the `function` min or max chooses among those of its rows."""
+    return f"{function}({NUMBER}) AS {NUMBER}, {function}({ELEMENT}) AS {ELEMENT}, count(*) AS {WEIGHT}"
 
 
 def _plan_narrow_rows(columns: Columns, keys: Sequence[str], names: Sequence[str]) -> DistinctValues:
@@ -285,7 +311,8 @@ class Totals:
         self.parts[name] = sql, merge
         return quote(name)
 
-    def result(self) -> Relation:
+    def result(self, *, emits_partials: bool = False) -> Relation:
+        """With `emits_partials`, a step for several DISTINCT aggregates keeps no summary of the others."""
         side, keys = Side(self.rows.columns, tuple(self.keys)), self.keys
         batch = scan(side_name(0), side.columns)
         whole = self._grouped([*self._batch_parts, f"1 AS {WEIGHT}"], netted(batch, side.columns))
@@ -295,6 +322,10 @@ class Totals:
         merged = {name: f"{merge}({quote(name)})" for name, (_, merge) in self.parts.items()}
         stale = [*[extreme.is_lost for extreme in self.extremes], *self.stale]
         has_extremes = any(merge != "sum" for _, merge in self.parts.values())
+        distinct = self.distinct
+        if distinct and emits_partials:
+            partials = self._grouped([*self._batch_parts, f"1::BIGINT AS {WEIGHT}"], batch)
+            distinct = replace(distinct, partials=f"SELECT {typed(columns, HASH, WEIGHT)} FROM {partials}")
         revision = Revision(
             "aggregate",
             ", ".join(sorted(self.parts.keys() - {ROWS})) or "distinct rows",
@@ -308,7 +339,7 @@ class Totals:
             reserve_parts=len(self.extremes),
             mend=self._mend(columns, sources, merged) if self.extremes else "",
             drops_rows=self.extremes_stay and has_extremes and not stale,
-            distinct=self.distinct,
+            distinct=distinct,
             answers_empty=not keys,
             is_unique=True,
             keeps_first=self.parts.keys() <= {ROWS},

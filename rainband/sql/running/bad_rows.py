@@ -149,7 +149,8 @@ def _probe(query: Node, joining: Node | None = None, conditions: Sequence[Node] 
 
 def _passes_numbers(select: exp.Select) -> bool:
     """Whether each of its results stems from one row, and has that row's number."""
-    return not select.args.get("group") and (select.is_star or NUMBER in select.named_selects)
+    is_regrouped = select.args.get("group") or select.ctes  # only several DISTINCT aggregates need a WITH
+    return not is_regrouped and (select.is_star or NUMBER in select.named_selects)
 
 
 def _tolerate(select: exp.Select, conditions: Sequence[Node]) -> None:

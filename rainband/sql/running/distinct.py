@@ -14,7 +14,7 @@ import numpy as np
 import pyarrow as pa
 
 from rainband.sql.plan import HASH, OWNER, SUMMARY, WEIGHT, DistinctValues, side_name
-from rainband.sql.running.hashing import are_lone, distinct_hashes, hashes_of
+from rainband.sql.running.hashing import are_lone, distinct_hashes, hashes_of, stable_order
 from rainband.sql.running.keep import Keep, SummaryOperator
 from rainband.sql.running.store import Store
 from rainband.sql.running.tables import Arrow, combined, filtered, with_column
@@ -26,22 +26,29 @@ def share_rows(values: Arrow, keys: list[str]) -> Any:
     A value's rank counts the earlier ones with its keys and owner. So if a group has the owners 0, 0, 0 and 1, the
     ranks are 0, 1, 2 and 0, and its height is three rows.
     """
-    hashes = hashes_of(values, keys)
-    _, firsts, groups = np.unique(hashes, return_index=True, return_inverse=True)
-    if keys and not values.select(keys).take(firsts[groups]).equals(values.select(keys)):
+    groups = pa.array(hashes_of(values, keys)).dictionary_encode().indices.to_numpy().astype(np.int64)
+    members = _choose_members(groups)
+    if keys and not values.select(keys).take(members).take(groups).equals(values.select(keys)):
         return np.arange(len(values))  # other keys have the same hash
     owners = values[OWNER].to_numpy()
     cells = groups * (int(owners.max()) + 1) + owners
     sizes = np.bincount(cells)
     ranks = np.empty(len(values), np.int64)
-    ranks[cells.argsort(kind="stable")] = np.arange(len(values)) - np.repeat(sizes.cumsum() - sizes, sizes)
-    heights = np.zeros(len(firsts), np.int64)
+    ranks[stable_order(cells)] = np.arange(len(values)) - np.repeat(sizes.cumsum() - sizes, sizes)
+    heights = np.zeros(len(members), np.int64)
     np.maximum.at(heights, groups, ranks + 1)
     return (heights.cumsum() - heights)[groups] + ranks
 
 
+def _choose_members(groups: Any) -> Any:
+    """Return the index of one row of each group. The groups are numbered from 0, without gaps."""
+    members = np.empty(groups.max() + 1, np.int64)
+    members[groups] = np.arange(len(groups))
+    return members
+
+
 class DistinctOperator(SummaryOperator):
-    """Emits each value once. The rows without a value carry the other aggregates, and are summarized as usual."""
+    """Emits each value once. The rows without a value carry the other aggregates."""
 
     @cached_property
     def distinct(self) -> DistinctValues:
@@ -57,7 +64,7 @@ class DistinctOperator(SummaryOperator):
         changes = [self.summaries.no_rows]
         has_value = np.logical_or.reduce([_is_valid(rows[name]) for name in self.distinct.stored_in])
         if not has_value.all():
-            changes.append(super().revise(filtered(rows, ~has_value)))
+            changes.append(self._aggregate_others(filtered(rows, ~has_value)))
         if has_value.any() and len(values := self._select_unseen(self._narrow(rows))):
             self.seen.add(values)
             changes.append(self._widen(values))
@@ -67,6 +74,12 @@ class DistinctOperator(SummaryOperator):
         """Make a dead letter for each of the equal rows that one of these stands for."""
         places = np.repeat(np.arange(len(rows)), rows[WEIGHT].to_numpy())
         super().give_up_rows(rows.take(places), [reasons[place] for place in places])
+
+    def _aggregate_others(self, rows: Arrow) -> Arrow:
+        """The next step adds up what it is given, so a summary that an earlier release has left here still counts."""
+        if self.distinct.partials:
+            return self.run(self.distinct.partials, {side_name(0): rows})
+        return super().revise(rows)
 
     def _select_unseen(self, values: Arrow) -> Arrow:
         hashes = distinct_hashes(values)
@@ -97,9 +110,7 @@ class DistinctOperator(SummaryOperator):
         """
         keys = list(self.distinct.keys)
         numbers = np.arange(len(values)) if self.revision.ordering else share_rows(values, keys)
-        members = np.empty(numbers.max() + 1, np.int64)
-        members[numbers] = np.arange(len(values))
-        rows = values.select([*keys, HASH, WEIGHT]).take(members)
+        rows = values.select([*keys, HASH, WEIGHT]).take(_choose_members(numbers))
         owners = values[OWNER].to_numpy()
         for owner, (name, target) in enumerate(self.distinct.stored_in.items()):
             places = np.flatnonzero(owners == owner)

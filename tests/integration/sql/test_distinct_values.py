@@ -11,9 +11,12 @@ from rainband import Refused
 from rainband.sql.planning import aggregates
 from rainband.sql.running import distinct, keep
 from rainband.sql.running.statements import Statement
+from rainband.sql.running.store import Store
 
 BANDS = """SELECT k, count(*), count(DISTINCT id % 17), count(DISTINCT id % 17) FILTER (v = 1), sum(DISTINCT v),
     avg(DISTINCT id % 5), count(DISTINCT tags), count(t), sum(v), avg(v / 4) FROM s GROUP BY k"""
+COUNTS = """SELECT k, count(*), count(DISTINCT id % 17), count(DISTINCT id % 17) FILTER (v = 1), count(DISTINCT tags),
+    count(t), count(*) FILTER (v > 1), min(v), max(id % 23), bool_or(v = 2) FROM s GROUP BY k"""
 VALUES = [
     "(id % 7)::HUGEINT",
     "(id % 7)::DECIMAL(9, 2)",
@@ -26,6 +29,9 @@ VALUES = [
     "(['low', 'high'][id % 3])::ENUM('low', 'high')",
     "encode(k)",
     "v > 1",
+    "tags",
+    "[id % 3, v]::BIGINT[2]",
+    "NULL",
 ]
 
 
@@ -74,6 +80,41 @@ def test_a_group_without_any_value_has_a_result(tmp_path, cluster):
     append(tmp_path / "a.jsonl", [{"id": 3, "k": "x", "v": 1}])
     cluster.advance(3)
     assert logged() == bag([("x", 1, 0)])
+
+
+def test_counts_and_extremes_are_passed_on_without_a_summary(tmp_path, cluster, monkeypatch):
+    added, add = [], Store.add
+    monkeypatch.setattr(Store, "add", lambda store, rows: (added.append(rows.column_names), add(store, rows)))
+    tables = Tables(tmp_path, Random(5))
+    check_batches(cluster, cluster.submit(topology_of(tables.script + COUNTS)), tables, COUNTS)
+    assert added
+    assert not any("count of all TRUE" in names for names in added)
+
+
+def test_a_summary_of_counts_and_extremes_still_counts_in_both_directions(tmp_path, cluster, monkeypatch):
+    tables = Tables(tmp_path, Random(6))
+    with monkeypatch.context() as patch:  # as release 0.15.0 has planned it
+        patch.setattr(aggregates, "_may_add_partials", lambda calls: False)
+        earlier = topology_of(tables.script + COUNTS)
+    today = topology_of(tables.script + COUNTS, parallelism=2)
+    check_batches(cluster, cluster.submit(earlier), tables, COUNTS, sizes=[40])
+    for topology in (today, earlier, today):
+        check_batches(cluster, cluster.submit(topology, replace=True), tables, COUNTS, sizes=[20, 1])
+
+
+@pytest.mark.parametrize("others", ["max(v)", "count(*) FILTER (v > 5)"])
+def test_a_row_that_changes_no_result_is_not_passed_on(tmp_path, cluster, others):
+    rows = [{"id": 1, "k": "x", "v": 2}]
+    script = table(tmp_path, "a", rows, delay_s=None, follow=True)
+    query = f"SELECT k, count(DISTINCT id), count(DISTINCT v), {others} FROM a GROUP BY k"
+    running = cluster.submit(topology_of(script + query))
+    cluster.advance(3)
+    before = running.statistics().components
+    append(tmp_path / "a.jsonl", rows)
+    cluster.advance(3)
+    after = running.statistics().components
+    busy = [name for name in after if after[name].executed > before[name].executed]
+    assert busy == ["a", "result-aggregate", "result-aggregate-input"]
 
 
 def test_values_in_the_summary_still_count_and_there_is_no_way_back(tmp_path, cluster, monkeypatch):
