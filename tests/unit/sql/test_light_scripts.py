@@ -1,5 +1,7 @@
 """A backlog is read in larger calls only by a script that gains from it, and that it cannot hold up."""
 
+import json
+
 import pytest
 
 from rainband import LocalCluster
@@ -59,6 +61,24 @@ def test_a_function_a_server_or_a_bolt_may_be_slow():
     assert not is_light(Query(write_script(COUNT, "connector = 'http', url = 'http://127.0.0.1:1'"))._script)
     assert not is_light(Query(write_script(COUNT.replace("*", "shout(page)")), functions=[shout])._script)
     assert not is_light(Query(TABLES + COUNT)._script)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("column", "calls"), [("page", 3), ("undeclared", 1)])
+def test_a_backlog_with_wide_columns_is_read_in_the_usual_calls(tmp_path, monkeypatch, column, calls):
+    sizes = []
+    read_backlog = reading.TableSource.read_backlog
+
+    def note_size(source, *arguments):
+        read_backlog(source, *arguments)
+        sizes.append(source.size)
+
+    monkeypatch.setattr(reading.TableSource, "read_backlog", note_size)
+    line = json.dumps({"page": "/", "seen": "2026-05-01T10:00:00", column: "x" * 1000})
+    (tmp_path / "clicks.jsonl").write_text(f"{line}\n" * 10_000)
+    with LocalCluster(virtual_clock=True) as cluster:
+        cluster.submit(Query(write_script(COUNT)).topology()).wait_drained(60)
+    assert len([size for size in sizes if size > reading.BATCH_BYTES // 2]) == calls
 
 
 @pytest.mark.slow
