@@ -21,6 +21,7 @@ from rainband.formats.script_types import SQL_UUID
 from rainband.sql.running.tables import Arrow
 
 EARLY_DATE = np.datetime64(date(1, 1, 2))  # no offset moves a time of the year 0 beyond it
+DECIMAL_DIGITS = 38  # that always fit into 128 bits
 NEGATIVE_ZERO = re.compile(rb"-0\s*[,\]}]")
 
 _skip_value = msgspec.json.Decoder(msgspec.Raw).decode
@@ -75,6 +76,27 @@ def _has_negative_zero(values: Any) -> bool:
         return False
     numbers = values.to_numpy()
     return bool(np.signbit(numbers[numbers == 0]).any())
+
+
+def may_wrap(kind: Any) -> bool:
+    """Whether pyarrow may turn a number that is too large for this type into another one, when it adds the decimals."""
+    return bool(pa.types.is_decimal128(kind) and kind.precision + kind.scale > DECIMAL_DIGITS)
+
+
+def widen_decimals(field: Any) -> Any:
+    """Return the field with 256 bits for each decimal that `may_wrap`. A number that is too large is invalid there."""
+    kind = field.type
+    if pa.types.is_struct(kind):
+        return field.with_type(pa.struct(list(map(widen_decimals, kind))))
+    if pa.types.is_list(kind):
+        return field.with_type(pa.list_(widen_decimals(kind.value_field)))
+    return field.with_type(pa.decimal256(kind.precision, kind.scale)) if may_wrap(kind) else field
+
+
+def check_magnitudes(texts: Any, kind: Any) -> None:
+    """Check text before it is cast to a decimal that `may_wrap`. The cast refuses what is only a little too large."""
+    if pc.any(pc.greater(pc.abs(texts.cast(pa.float64())), float(10 ** (kind.precision - kind.scale)))).as_py():
+        raise ValueError("a number is too large")
 
 
 def check_uuids(values: Any) -> None:

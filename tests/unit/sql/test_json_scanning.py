@@ -2,6 +2,7 @@
 
 import json
 from datetime import datetime
+from decimal import Decimal
 from random import Random
 from uuid import UUID
 
@@ -18,8 +19,10 @@ from kit.arrow_json import (
     make_decoder,
 )
 from rainband import LocalCluster
+from rainband.formats import Csv
 from rainband.formats.arrow_json import scanning
 from rainband.formats.converting import Converter
+from rainband.sources import Block
 from rainband.sql import Query
 
 needs_scanner = pytest.mark.skipif(scanning.scan_records is None, reason="the scanner is not compiled")
@@ -101,6 +104,10 @@ def test_the_scanner_lists_the_other_records_and_the_unread_keys():
         ("DOUBLE", "-Infinity", float("-inf")),
         ("BIGINT", '5,"unread":nul', REFUSED),
         ("BIGINT", '5,"unread":NaN', 5),
+        ("DECIMAL(38,18)", "1e30", REFUSED),
+        ("DECIMAL(38,18)", "1e3", Decimal("1000.000000000000000000")),
+        ("DECIMAL(38,38)", "9223372036854775808", REFUSED),
+        ("STRUCT(costs DECIMAL(38,18)[])", '{"costs":[4e20]}', REFUSED),
         ("UUID", '"unknown"', REFUSED),
         ("UUID", f'"{{{ZERO_UUID}}}"', UUID(ZERO_UUID)),
     ],
@@ -135,6 +142,17 @@ def test_nanoseconds_do_not_make_nested_values_be_converted_singly(monkeypatch):
     assert bad == []
     seen = datetime(2026, 5, 1, 10, 0, 0, 123456)
     assert table.to_pylist() == [{"seen": seen, "tags": [1], "home": {"zip": 2}, "extra": '{"a":3}'}] * 20
+
+
+@pytest.mark.parametrize(
+    ("kind", "text"), [("DECIMAL(38,18)", "1e30"), ("DECIMAL(18,2)", "9" * 18), ("DECIMAL(5,2)", "1000")]
+)
+def test_a_decimal_that_is_too_large_is_refused_in_csv_too(kind, text):
+    decoder = get_decoder(kind)
+    block = Block([b"1,-999.5", b"2,"], None, str, layout=Csv(decimal="."), columns=("id", "the_value"))
+    assert decoder._at_once([block])["the_value"].to_pylist() == [Decimal("-999.5"), None]
+    block.records.append(f"3,{text}".encode())
+    assert decoder._at_once([block]) is None
 
 
 def test_a_blank_message_does_not_make_up_for_one_with_two_objects(decoder_for):
