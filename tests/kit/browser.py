@@ -44,6 +44,7 @@ class Browser:
         self._animated = animated
         self.console: list[str] = []
         self.requests: list[str] = []
+        self._late_requests: set[str] = set()
         self._home = tempfile.TemporaryDirectory(prefix="chromium-", ignore_cleanup_errors=True)
         theirs_in, self._out = os.pipe()
         self._in, theirs_out = os.pipe()
@@ -199,6 +200,9 @@ class Browser:
     def _note(self, event: str, told: dict[str, Any]) -> None:
         if event == "Network.requestWillBeSent":
             self.requests.append(told["request"]["url"])
+            # Chromium may fetch a page's icon after `open` has left that page. The server refuses other origins.
+            if told["documentURL"] == "about:blank":
+                self._late_requests.add(told["requestId"])
         elif event == "Page.loadEventFired":
             self._loads += 1
         elif event == "Page.javascriptDialogOpening":  # such as the question before leaving, which would block the tab
@@ -211,4 +215,6 @@ class Browser:
         elif event == "Runtime.consoleAPICalled" and told["type"] in ("error", "warning", "assert"):
             self.console.append(str(told["args"]))
         elif event == "Log.entryAdded" and told["entry"]["level"] in ("error", "warning"):
-            self.console.append(f"{told['entry']['text']} {told['entry'].get('url', '')}")
+            entry = told["entry"]
+            if entry.get("networkRequestId") not in self._late_requests:
+                self.console.append(f"{entry['text']} {entry.get('url', '')}")
