@@ -54,6 +54,7 @@ class Series:
         self.budget_mb = 1 - seed % 2
         self.database = arena.directory / "steps.db"
         self.told = []
+        self.interrupted_preloads = set()  # the warnings from the steps in which Nimbus was killed
         self.may_repeat = False
         self.took_s = 3.0  # the last command that nothing has disturbed
         assert self.command(["submit", str(PROJECT / "ledger.py"), *self.version("sum", "strict")]) == 0, self.explain()
@@ -71,6 +72,7 @@ class Series:
 
     def take(self, step):
         victim, words = self.dice.choice(VICTIMS), getattr(self, step)()
+        earlier_warnings = self.read_preload_warnings()
         # The savepoint of an earlier version exists once, so nothing could replace a file of it.
         damage = Damage(self.arena, self.dice, spares_nimbus="--with-state" in words)
         with damage.within(self.took_s) if self.dice.random() < self.damaged_share else contextlib.nullcontext():
@@ -81,6 +83,8 @@ class Series:
         # A restart that finds a damaged file returns to an earlier checkpoint.
         self.may_repeat |= bool(damage.told) and victim not in ("", "client", "nimbus")
         self.wait_flowing()
+        if victim == "nimbus":  # a preload downloads from it, and is given up without it
+            self.interrupted_preloads |= self.read_preload_warnings() - earlier_warnings
 
     # The steps return their command lines.
 
@@ -190,6 +194,9 @@ class Series:
         with contextlib.closing(sqlite3.connect(self.database, timeout=30)) as database:
             return database.execute("SELECT n, count, total FROM steps").fetchall()
 
+    def read_preload_warnings(self):
+        return {line for name in self.arena.names for line in self.arena.logged(name, "could not be preloaded")}
+
     def verdict(self):
         """A return to earlier state repeats rows, and takes back those after it, which may not come again."""
         summer, keys = summer_in(self.plan()), ledger.KEYS
@@ -201,6 +208,7 @@ class Series:
         surplus = [] if self.may_repeat else [n for n, seen in times.items() if seen > 1 or n >= end]
         found = {"rows": end, "wrong": wrong[:10], "lost": lost[:10], "surplus": surplus[:10], "steps": self.told}
         found["spares_used"] = sum(len(self.arena.logged(name, "from a spare")) for name in self.arena.names)
+        found["failed_preloads"] = sorted(self.read_preload_warnings() - self.interrupted_preloads)
         return {"equal": not (wrong or lost or surplus), **found}
 
 
