@@ -155,6 +155,12 @@ def test_a_decimal_that_is_too_large_is_refused_in_csv_too(kind, text):
     assert decoder._at_once([block]) is None
 
 
+@pytest.mark.parametrize("kind", ["DECIMAL(38,18)", "DECIMAL(18,2)"])
+def test_padded_decimals_in_csv_are_read_at_once(kind):
+    block = Block([b"1, 2.5", b"2,\t-3 ", b"3,"], None, str, layout=Csv(decimal="."), columns=("id", "the_value"))
+    assert get_decoder(kind)._at_once([block])["the_value"].to_pylist() == [Decimal("2.5"), -3, None]
+
+
 def test_a_blank_message_does_not_make_up_for_one_with_two_objects(decoder_for):
     decoder = decoder_for("BIGINT")
     check_decoding(decoder, [make_block(decoder, [*[PLAIN] * 8, PLAIN * 2, b""], as_lines=False)])
