@@ -2,6 +2,9 @@
 
 Such a script reads a backlog in larger calls, because much of an aggregate's cost is per batch. Any other would gain
 little, need several times the memory, and make its checkpoints, deploys and stops wait longer.
+
+With many keys, each row of a call may change a result. That takes kilobytes until it is written, and a stop waits for
+it. So a larger call has few rows, unless each query has a single result.
 """
 
 from __future__ import annotations
@@ -17,6 +20,17 @@ from rainband.sql.planning.script import Output, Script
 from rainband.sql.syntax import Node, function_name
 
 MULTIPLYING_FUNCTIONS = ("unnest", "unlist", "regexp_split_to_table", "generate_subscripts")
+ROWS_WITH_KEYS = 12_000
+ROWS_WITHOUT_KEYS = 40_000
+
+
+def choose_call_rows(script: Script) -> int:
+    """Return the number of rows up to which a call may read more bytes than usual."""
+    if not is_light(script):
+        return 0
+    if all(_has_single_result(query) for _, query in script.written_queries):
+        return ROWS_WITHOUT_KEYS
+    return ROWS_WITH_KEYS
 
 
 def is_light(script: Script) -> bool:
@@ -40,6 +54,10 @@ def _is_written_locally(output: Output) -> bool:
 
 def _has_aggregate(query: Node) -> bool:
     return any(select.args.get("group") or aggregates_in(*select.expressions) for select in query.find_all(exp.Select))
+
+
+def _has_single_result(query: Node) -> bool:
+    return isinstance(query, exp.Select) and not query.args.get("group") and bool(aggregates_in(*query.expressions))
 
 
 def _multiplies_rows(node: Node) -> bool:

@@ -6,7 +6,7 @@ import pytest
 
 from rainband import LocalCluster
 from rainband.sql import Query
-from rainband.sql.light_scripts import is_light
+from rainband.sql.light_scripts import ROWS_WITH_KEYS, ROWS_WITHOUT_KEYS, choose_call_rows, is_light
 from rainband.sql.running import reading
 
 TABLES = """
@@ -15,6 +15,7 @@ CREATE TABLE clicks (page TEXT, tags TEXT[], seen TIMESTAMP, WATERMARK FOR seen 
 CREATE TABLE pages (page TEXT, title TEXT) WITH (connector = 'file', path = 'pages.jsonl');"""
 TO_FILES = "connector = 'file', path = 'out'"
 COUNT = "SELECT page, count(*) AS total FROM clicks GROUP BY page"
+NEWEST = "SELECT max(seen) AS newest FROM clicks"
 COUNT_IN = "SELECT window_end, count(*) AS total FROM {} GROUP BY ALL"
 
 
@@ -38,7 +39,7 @@ def write_script(select, sink=TO_FILES):
     ("select", "expected"),
     [
         (COUNT, True),
-        ("SELECT max(seen) AS newest FROM clicks", True),
+        (NEWEST, True),
         (COUNT_IN.format("TUMBLE(clicks, seen, INTERVAL 1 HOUR)"), True),
         (COUNT_IN.format("HOP(clicks, seen, INTERVAL 1 MINUTE, INTERVAL 1 HOUR)"), False),
         ("SELECT page FROM HOP(clicks, seen, INTERVAL 1 MINUTE, INTERVAL 1 HOUR)", False),
@@ -64,8 +65,35 @@ def test_a_function_a_server_or_a_bolt_may_be_slow():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("column", "calls"), [("page", 3), ("undeclared", 1)])
-def test_a_backlog_with_wide_columns_is_read_in_the_usual_calls(tmp_path, monkeypatch, column, calls):
+@pytest.mark.parametrize(
+    ("select", "rows"),
+    [
+        (NEWEST, ROWS_WITHOUT_KEYS),
+        (f"SELECT max(total) AS most FROM ({COUNT})", ROWS_WITHOUT_KEYS),
+        (COUNT, ROWS_WITH_KEYS),
+        (f"SELECT page FROM ({COUNT}) WHERE total > 1", ROWS_WITH_KEYS),
+        (f"SELECT page, sum(total) OVER () AS everything FROM ({COUNT})", ROWS_WITH_KEYS),
+        (COUNT_IN.format("TUMBLE(clicks, seen, INTERVAL 1 HOUR)"), ROWS_WITH_KEYS),
+        ("SELECT page FROM clicks", 0),
+    ],
+)
+def test_a_larger_call_has_few_rows_if_each_may_change_a_result(select, rows):
+    assert choose_call_rows(Query(write_script(select))._script) == rows
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("select", "column", "width", "call_mb"),
+    [
+        (COUNT, "undeclared", 1100, 12),
+        (COUNT, "page", 1100, 4),
+        (COUNT, "undeclared", 220, 4),
+        (NEWEST, "undeclared", 220, 12),
+        (NEWEST, "undeclared", 30, 4),
+        ("SELECT page FROM clicks", "undeclared", 1100, 4),
+    ],
+)
+def test_a_call_is_larger_only_for_few_and_narrow_rows(tmp_path, monkeypatch, select, column, width, call_mb):
     sizes = []
     read_backlog = reading.TableSource.read_backlog
 
@@ -74,25 +102,8 @@ def test_a_backlog_with_wide_columns_is_read_in_the_usual_calls(tmp_path, monkey
         sizes.append(source.size)
 
     monkeypatch.setattr(reading.TableSource, "read_backlog", note_size)
-    line = json.dumps({"page": "/", "seen": "2026-05-01T10:00:00", column: "x" * 1000})
-    (tmp_path / "clicks.jsonl").write_text(f"{line}\n" * 10_000)
+    line = json.dumps({"page": "/", "seen": "2026-05-01T10:00:00", column: "x" * width}) + "\n"
+    (tmp_path / "clicks.jsonl").write_text(line * (15_000_000 // len(line)))
     with LocalCluster(virtual_clock=True) as cluster:
-        cluster.submit(Query(write_script(COUNT)).topology()).wait_drained(60)
-    assert len([size for size in sizes if size > reading.BATCH_BYTES // 2]) == calls
-
-
-@pytest.mark.slow
-def test_only_a_light_script_reads_with_the_larger_limit(monkeypatch):
-    limits = set()
-    read_backlog = reading.TableSource.read_backlog
-
-    def note_limit(source, read_batch, size_max):
-        limits.add(size_max)
-        read_backlog(source, read_batch, size_max)
-
-    monkeypatch.setattr(reading.TableSource, "read_backlog", note_limit)
-    for select, expected in (COUNT, reading.LIGHT_CALL_BYTES), ("SELECT page FROM clicks", reading.CALL_BYTES):
-        limits.clear()
-        with LocalCluster(virtual_clock=True) as cluster:
-            cluster.submit(Query(write_script(select)).topology()).wait_drained(60)
-        assert limits == {expected}
+        cluster.submit(Query(write_script(select)).topology()).wait_drained(60)
+    assert call_mb * 1e6 <= max(sizes) < call_mb * 1e6 + reading.BATCH_BYTES
