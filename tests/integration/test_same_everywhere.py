@@ -66,6 +66,7 @@ import numpy
 
 from rainband import Bolt, TopologyBuilder
 from rainband.sources import IterableSpout
+from rainband.worker.offloop.background import AWAIT_S
 
 OUT = Path({out!r})
 {on_import}
@@ -152,7 +153,7 @@ class Tasks(Bolt):
 
     async def execute(self, tup):
         asyncio.create_task(fail_later("upload"))
-        await asyncio.sleep(0.01)
+        await asyncio.sleep(AWAIT_S + 0.01)  # until then, a callback may still await the task from `prepare`
 
 builder = TopologyBuilder("habits", config={{"topology.message.timeout.secs": 600}})
 builder.set_spout("one", Unrepeated([1], outputs=["number"]))
