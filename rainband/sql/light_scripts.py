@@ -3,8 +3,8 @@
 Such a script reads a backlog in larger calls, because much of an aggregate's cost is per batch. Any other would gain
 little, need several times the memory, and make its checkpoints, deploys and stops wait longer.
 
-With many keys, each row of a call may change a result. That takes kilobytes until it is written, and a stop waits for
-it. So a larger call has few rows, unless each query has a single result.
+With many keys, each row of a call may change a result. Each changed result takes kilobytes of memory until it is
+written, and a stop waits for it. So larger calls also have a row limit, which is higher if each query has one result.
 """
 
 from __future__ import annotations
