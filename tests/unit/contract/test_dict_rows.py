@@ -136,6 +136,17 @@ def test_a_missing_or_unknown_field_is_named(row, message):
     assert message in str(raised.value)
 
 
+@pytest.mark.parametrize(
+    ("row", "message"),
+    [({"item": "tea"}, "lacks ['cents']"), ({**TEA, "tip": 1}, "unknown key ['tip']"), ({}, "lacks ['item', 'cents']")],
+)
+def test_a_wrong_dict_is_refused_without_a_test_kit_too(row, message):
+    with LocalCluster(virtual_clock=True, record=False, check_values=False) as cluster:
+        running = cluster.submit(shop(Prices(TEA), Plain(row)))
+        cluster.pause(2)
+        assert any(message in error.error for error in running.errors())
+
+
 def test_one_dict_in_emit_many_is_explained():
     class Many(Plain):
         def execute(self, tup):
