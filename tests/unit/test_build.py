@@ -57,6 +57,18 @@ def test_free_threaded_python_is_not_compiled_for(script, capsys):
         script["extensions"]()
 
 
+@pytest.mark.parametrize(
+    ("wish", "byteorder", "bits", "is_optional"),
+    [("1", "little", 64, False), ("", "little", 64, True), ("1", "big", 64, True), ("1", "little", 32, True)],
+)
+def test_a_required_build_needs_the_json_extensions_where_they_are_supported(
+    script, wish, byteorder, bits, is_optional
+):
+    script["WISH"] = wish
+    script["sys"] = SimpleNamespace(byteorder=byteorder, maxsize=2 ** (bits - 1) - 1)
+    assert [extension.optional for extension in script["make_json_extensions"]()] == [is_optional] * 2
+
+
 def test_the_build_uses_the_mypy_of_the_tests():
     required = tomllib.loads((ROOT / "pyproject.toml").read_text())["build-system"]["requires"]
     (mypy,) = [name.replace("[mypyc]", "") for name in required if name.startswith("mypy")]
