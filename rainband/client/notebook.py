@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 import threading
 from collections import deque
 from collections.abc import Iterable, Sequence
@@ -24,11 +25,9 @@ RATES = ("component", "in per s", "out per s", "in", "out", "queued", "dead lett
 
 
 def is_in_kernel() -> bool:
-    """Whether outputs can be updated, which they cannot in IPython's terminal."""
-    try:
-        return hasattr(import_module("IPython").get_ipython(), "kernel")
-    except ImportError:
-        return False
+    """Whether this process is a notebook's kernel. IPython's terminal is not, and cannot update its outputs."""
+    ipython = sys.modules.get("IPython")  # importing it would take a second
+    return ipython is not None and hasattr(ipython.get_ipython(), "kernel")
 
 
 class LiveView:

@@ -117,6 +117,7 @@ class ThreadDriver:
         self._stopping = False
         self._held_rows = HeldRows(engine)
         self._broken: BaseException | None = None
+        self._exit_code: int | None = None  # set once it is abandoned
         self._thread = threading.Thread(target=with_callers_trace(self._run), name="rainband-local", daemon=True)
         self._thread.start()
 
@@ -127,7 +128,9 @@ class ThreadDriver:
         self._calls.append(call)
         self.engine.hub.wake()
         report_at = self._clock.now() + HELD_S
-        while not call.done.wait(1.0):
+        while not call.done.wait(CHECK_S):
+            if self._exit_code is not None:
+                raise SystemExit(self._exit_code)
             if not self._thread.is_alive():
                 raise RuntimeError("the cluster's thread has ended") from self._broken
             if self._clock.now() >= report_at:
@@ -147,7 +150,16 @@ class ThreadDriver:
     def stop(self) -> None:
         self._stopping = True
         self.engine.hub.wake()
-        self._thread.join(STOP_S)
+        until = self._clock.now() + STOP_S
+        while self._thread.is_alive() and self._exit_code is None and self._clock.now() < until:
+            self._thread.join(CHECK_S)
+
+    def abandon(self, exit_code: int) -> None:
+        """Stop waiting for user code that hangs: a `do` that would have to wait raises SystemExit.
+
+        Its function still runs if that code returns, so the cluster is closed then.
+        """
+        self._exit_code = exit_code
 
     def _run(self) -> None:
         engine, clock = self.engine, self._clock

@@ -17,6 +17,32 @@ running
 """
 
 
+HANGING_JOB = """
+import threading
+
+from rainband import Bolt, TopologyBuilder
+from rainband.cli.local import exit_deadline
+from rainband.sources import IterableSpout
+
+exit_deadline.GRACE_S = 0.2
+answered, closed = threading.Event(), threading.Event()
+
+
+class Ask(Bolt):
+    def execute(self, row):
+        print("asking", flush=True)
+        answered.wait()
+
+    def cleanup(self):
+        closed.set()
+
+
+builder = TopologyBuilder("answers")
+builder.set_spout("questions", IterableSpout(["why"], outputs=["question"]))
+builder.set_bolt("ask", Ask()).shuffle_grouping("questions")
+"""
+
+
 @pytest.fixture
 def kernel(tmp_path, monkeypatch):
     try:
@@ -53,3 +79,30 @@ def test_the_display_follows_the_job_after_its_cell_has_ended(kernel):
         kernel.execute("words.put('<b>rain')")
     kernel.execute("cluster.close()")
     assert any("Not current" in page for _, page in pages(kernel, "update_display_data"))
+
+
+def run_cell(kernel, code, presses_stop=False):
+    """Return the cell's reply and its printed text. The stop button is pressed when the job has begun to hang."""
+    printed = []
+
+    def read_output(message):
+        printed.append(message["content"].get("text", ""))
+        if presses_stop and "asking" in printed[-1]:
+            kernel.parent.interrupt_kernel()
+
+    reply = kernel.execute_interactive(code, output_hook=read_output, stop_on_error=False, timeout=60)
+    return reply["content"], "".join(printed)
+
+
+@pytest.mark.parametrize(("call", "exit_code"), [("run()", "130"), ("run(timeout_s=3)", "6")])
+def test_a_hung_cell_ends_and_the_kernel_lives(kernel, call, exit_code):
+    reply, printed = run_cell(kernel, f"{HANGING_JOB}builder.{call}", presses_stop=call == "run()")
+    assert (reply["ename"], reply["evalue"]) == ("SystemExit", exit_code)
+    assert "continues in the background" in printed
+
+    reply, printed = run_cell(kernel, "print(closed.is_set()); answered.set(); print(closed.wait(50))")
+    assert printed.split()[:2] == ["False", "True"]
+
+    reply, printed = run_cell(kernel, "builder.run()")
+    assert reply["status"] == "ok"
+    assert "drained" in printed

@@ -21,13 +21,15 @@ if TYPE_CHECKING:
 
 GRACE_S = 3.0
 EXITED = "The process exited without closing components"
+STILL_RUNNING = "The run continues in the background until that call returns, or you restart the kernel"
 
 
 class ExitDeadline:
     """Use it in a `with` statement around a cluster in this process.
 
     When the cluster must end, running calls get GRACE_S seconds to return. Then the whole process exits, whatever its
-    threads do. With real worker processes `watch` is not called, and nothing is enforced.
+    threads do. With real worker processes `watch` is not called, and nothing is enforced. A notebook's kernel holds
+    the user's variables, so there `end_cell` is called with the exit code instead.
 
     A run that finishes confirmed rows adds its `patience_s` to that time, and can `describe_loss` if it is not enough.
     While a sink `is_writing`, that time does not run. Both end at `patient_until`.
@@ -40,6 +42,7 @@ class ExitDeadline:
         self.describe_loss: Callable[[Engine], str] = lambda engine: ""
         self.describe_letters: Callable[[], str] = lambda: ""
         self.is_writing: Callable[[Engine], bool] = lambda engine: False
+        self.end_cell: Callable[[int], None] | None = None
         self._engine: Engine | None = None
         self._over = threading.Event()
         self._leaving = threading.Lock()
@@ -109,8 +112,13 @@ class ExitDeadline:
             # Outside the driver are the frames of the script or of click, which are no callbacks.
             frames = dropwhile(lambda frame: frame.f_globals is not vars(drivers), frames_of(engine.loop.thread))
             call = describe_running_call(engine, first_user_frame(list(frames)))
-            outcome = "; ".join(filter(None, [EXITED, self.describe_loss(engine), self.describe_letters()]))
-            print_error(NotReached(f"{call}, {when}", outcome), self.as_json)
+            if self.end_cell is None:
+                outcomes = [EXITED, self.describe_loss(engine), self.describe_letters()]
+            else:  # the cell names the file of dead letters as it ends
+                outcomes = [STILL_RUNNING, self.describe_loss(engine)]
+            print_error(NotReached(f"{call}, {when}", "; ".join(filter(None, outcomes))), self.as_json)
             sys.stdout.flush()
         finally:
-            os._exit(code)
+            if self.end_cell is None:
+                os._exit(code)
+            self.end_cell(code)

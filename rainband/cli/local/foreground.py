@@ -7,7 +7,6 @@ connection, thread-local values and `signal.alarm` work in both.
 from __future__ import annotations
 
 import asyncio
-import sys
 import threading
 from contextlib import ExitStack
 from typing import Any
@@ -18,7 +17,7 @@ from rainband.cli.signals import stopped_by_signals
 from rainband.client.notebook import is_in_kernel
 from rainband.local.callers_alarm import passing_on_alarm
 from rainband.local.cluster import LocalCluster
-from rainband.local.drivers import CallerDriver
+from rainband.local.drivers import CallerDriver, ThreadDriver
 from rainband.worker.offloop.background import watching_all_threads
 
 
@@ -38,6 +37,8 @@ def make_cluster(stack: ExitStack, deadline: ExitDeadline, **options: Any) -> Lo
         if handles_signals:
             stack.enter_context(stopped_by_signals(deadline.interrupt))
         cluster = LocalCluster(**options)
+        if is_in_kernel() and isinstance(cluster._driver, ThreadDriver):
+            deadline.end_cell = cluster._driver.abandon
     else:
         cluster = ForegroundCluster(**options)
         stack.enter_context(watching_all_threads())
@@ -59,7 +60,7 @@ def is_in_event_loop() -> bool:
 
     A running loop alone does not count, because Playwright leaves one on the thread that its objects belong to.
     """
-    if "IPython" in sys.modules and is_in_kernel():  # importing it would take a second
+    if is_in_kernel():
         return True
     try:
         return asyncio.current_task() is not None

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable
 from functools import partial
 from math import inf
@@ -98,8 +97,7 @@ class LastRows:
             if waits:
                 finish_pushed_rows(cluster, self.patience_s)  # they could not be read once the spouts have paused
                 # A notebook's stop button means at once, as when a cell leaves a LocalCluster.
-                is_notebook = "IPython" in sys.modules and is_in_kernel()  # importing it would take a second
-                limit_s = FINISH_S if self.deadline.was_interrupted and is_notebook else inf
+                limit_s = FINISH_S if self.deadline.was_interrupted and is_in_kernel() else inf
                 limit_s = min(limit_s, self.deadline.patient_until - SystemClock.now())
                 self._rows_left = finish_confirmed_rows(
                     cluster, self.plan.name, self.patience_s, limit_s, report=partial(self._report, note)
