@@ -10,5 +10,7 @@ CREATE TABLE kinds (buyer TEXT PRIMARY KEY, prices BIGINT, minutes BIGINT) WITH 
 INSERT INTO per_row SELECT second, buyer FROM orders;
 INSERT INTO minutes SELECT buyer, epoch(window_start), sum(cents)
   FROM TUMBLE(orders, placed, INTERVAL 1 MINUTE) GROUP BY buyer, window_start;
+INSERT INTO minutes SELECT buyer || '-large', epoch(window_start), sum(cents)
+  FROM TUMBLE(orders, placed, INTERVAL 1 MINUTE) WHERE cents > 50 GROUP BY buyer, window_start;
 INSERT INTO totals SELECT buyer, sum(cents) FROM orders GROUP BY buyer;
 INSERT INTO kinds SELECT buyer, count(DISTINCT cents), count(DISTINCT second // 60) FROM orders GROUP BY buyer;

@@ -136,6 +136,7 @@ def topology(rows: str, out: str, follow: bool):
         "sliding": cents.window(Sliding(120, every_s=60), lateness_s=0).max(name="sliding"),
         "sessions": by_buyer.window(Sessions(gap_s=5), lateness_s=0).count(name="sessions"),
         "recent": by_buyer.window(Last(5, every=1)).sum("cents", name="recent"),
+        "sorted_totals": by_buyer.map_with_state(add_cents, 0, lateness_s=30, name="sorted-totals"),
         "calls": orders.map(double_cents, name="calls"),
         "batches": orders.map_batches(list_times, name="batches"),
     }
