@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from rainband.metrics.diagnosis import listed
-from rainband.metrics.standstill import clock_of, has_waiting_work, origin_of, waits_for_time
+from rainband.metrics.standstill import clock_of, explanation, has_waiting_work, origin_of, waits_for_time
 from rainband.records.health import Finding, Verdict
 from rainband.records.heartbeats import Activity
 from rainband.records.statistics import Statistics
@@ -47,6 +47,16 @@ def find_waits_for_quiet_sources(now: Statistics) -> Iterator[Finding]:
         )
         cure = f"To let time go on, make `{spout}` emit a newer row, or finish."
         yield Finding.of(Verdict.HEALTHY, KIND, text, cure, spout)
+
+
+def find_waits_for_tables(now: Statistics, findings: Iterable[Finding]) -> Iterator[Finding]:
+    """Yield a note for each bolt whose rows wait for a table, unless one of the `findings` is about such a wait."""
+    if not now.standstill or any(finding.kind in (KIND, "standstill") for finding in findings):
+        return
+    for name, component in now.components.items():
+        clock = clock_of(now.components, name)
+        if waits_for_time(component) and (clock.awaited_spouts or clock.awaited_bolts):
+            yield Finding.of(Verdict.HEALTHY, KIND, explanation(now.components, name), "", name)
 
 
 def _describe_wait(bolts: list[str], spout: str) -> str:

@@ -12,6 +12,7 @@ from rainband.records.statistics import ComponentStatistics
 
 STILL_S = 10.0
 BEHIND_TRANSACTION = ", which is behind an open transaction"  # the end of a spout's `held_by`
+ROWS_IN_FLIGHT = "rows in flight"  # a spout's `held_by`
 
 
 def standstill(components: Mapping[str, ComponentStatistics]) -> str:
@@ -26,9 +27,17 @@ def explanation(components: Mapping[str, ComponentStatistics], name: str) -> str
     """Why the clock of this component stands still."""
     origin, still_s = origin_of(components, name), clock_of(components, name).still_s
     if spouts := clock_of(components, origin).awaited_spouts:
-        spout = live_table(components, origin)
-        text = f"`{origin}` has waited {still_s:.0f} s for `{spout or spouts[0]}` to catch up."
-        return f"{text} {catch_up_advice(spout)}" if spout else text
+        waited = f"`{origin}` has waited {still_s:.0f} s"
+        if spout := live_table(components, origin):
+            return f"{waited} for `{spout}` to catch up. {catch_up_advice(spout)}"
+        if spouts[0] in components and clock_of(components, spouts[0]).held_by == ROWS_IN_FLIGHT:
+            return f"{waited} for `{spouts[0]}` to catch up. Some of its rows are still in flight."
+        return f"{waited} for `{spouts[0]}` to catch up."
+    if bolts := clock_of(components, origin).awaited_bolts:
+        text = f"`{origin}` has waited {still_s:.0f} s for rows of its table that have yet to pass `{bolts[0]}`."
+        if bolts[0] in components and clock_of(components, bolts[0]).awaited_spouts:
+            return f"{text} {explanation(components, bolts[0])}"
+        return text
     if schedules := clock_of(components, origin).awaited_schedules:
         schedule = schedules[0]
         text = f"Rows in `{origin}` have waited {still_s:.0f} s for a side input from the schedule `{schedule}`."
@@ -54,7 +63,8 @@ def live_table(components: Mapping[str, ComponentStatistics], name: str) -> str:
     """A spout that the bolt waits for to catch up, and that is being read but reports no lag, or ''."""
     for spout in clock_of(components, name).awaited_spouts:
         if spout in components and components[spout].lag is None:
-            if clock_of(components, spout).activity not in (Activity.OPENING, Activity.DOWN):
+            clock = clock_of(components, spout)
+            if clock.activity not in (Activity.OPENING, Activity.DOWN) and clock.held_by != ROWS_IN_FLIGHT:
                 return spout
     return ""
 
