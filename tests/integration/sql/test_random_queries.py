@@ -6,11 +6,13 @@ import pytest
 
 from kit.random_sql.cases import make_case
 from kit.random_sql.playing import check, check_upgrade, start_earlier_release
+from kit.restless import restless
 from rainband.sql import QueryRefused
 
 IS_LONG = bool(os.environ.get("RAINBAND_LONG"))
 SEEDS = range(400 if IS_LONG else 5)
 UPGRADE_SEEDS = range(400, 500 if IS_LONG else 402)
+RESTLESS_SEEDS = range(500, 700 if IS_LONG else 503)
 
 
 @pytest.fixture(scope="module")
@@ -25,6 +27,12 @@ def test_a_random_query_gives_the_result_of_duckdb(tmp_path, seed):
         check(make_case(seed), tmp_path)
     except QueryRefused as error:
         pytest.skip(f"the query is refused: {error}")
+
+
+@pytest.mark.parametrize("seed", RESTLESS_SEEDS)
+def test_a_random_query_gives_that_result_on_a_restless_clock(tmp_path, seed):
+    with restless(seed):
+        test_a_random_query_gives_the_result_of_duckdb(tmp_path, seed)
 
 
 @pytest.mark.parametrize("seed", UPGRADE_SEEDS)

@@ -15,6 +15,7 @@ from kit.paces import bolts, features, runs
 from kit.paces.catalog import PACES, Pace, choose_paces
 from kit.paces.features import PYTHON, QUERIES, SQL
 from kit.paces.world import LATENESS_S
+from kit.restless import restless
 from rainband import StatefulBolt
 from rainband.connectors.built_in import BUILT_IN
 from rainband.connectors.description import Connector
@@ -94,6 +95,17 @@ def test_results_equal_the_live_ones_or_the_job_reports_it(job, pace_name):
     live = run_live(job)
     assert runs.find_wrong_results(compared, live) == {}
     broken = runs.find_broken_promises(compared, live, runs.run(build(pace), pace), pace)
+    assert {name: broken[name] for name in broken.keys() - UNREPORTED.get(pace_name, set())} == {}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("job", "pace_name"), CASES)
+def test_that_also_holds_on_a_restless_clock(job, pace_name):
+    compared, build = JOBS[job]
+    pace = PACES[pace_name]
+    with restless(f"{job} {pace_name}"):
+        outcome = runs.run(build(pace), pace)
+    broken = runs.find_broken_promises(compared, run_live(job), outcome, pace)
     assert {name: broken[name] for name in broken.keys() - UNREPORTED.get(pace_name, set())} == {}
 
 

@@ -9,6 +9,7 @@ from random import Random
 
 import pytest
 
+from kit.restless import restless
 from kit.step_chains import ENDS, STEPS, build_chain, has_one_result
 from kit.task_counts import LONG, choose_as_autoscaler, list_bolts, run
 from rainband.sql import QueryRefused
@@ -68,6 +69,18 @@ def test_more_tasks_give_the_same_result_or_a_warning(names, end, ways):
     for way in ways:
         outcome = run_with_more_tasks(names, end, way, seed=1)
         assert outcome.warnings or outcome.result == expected.result, way
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("names", "end", "ways"), choose_chains(seed=2))
+def test_a_restless_clock_gives_the_same_result_or_a_warning(names, end, ways):
+    try:
+        expected = run(build_chain(names, end, seed=2), seed=2)
+    except QueryRefused:
+        pytest.skip("SQL refuses a window after a source without event times")
+    with restless(f"{names} {end}"):
+        outcome = run_with_more_tasks(names, end, Random(f"{names} {end}").choice(ways), seed=2)
+    assert outcome.warnings or outcome.result == expected.result
 
 
 @pytest.mark.slow
