@@ -12,7 +12,7 @@ from functools import wraps
 from types import FrameType
 from typing import Any, TypeVar, cast, get_overloads
 
-from rainband.keyword_hints import suggest_keyword
+from rainband.keyword_hints import suggest_attribute, suggest_keyword
 
 Class = TypeVar("Class", bound=type[Any])
 Function = TypeVar("Function", bound=Callable[..., Any])
@@ -65,7 +65,8 @@ def wrap(method: Callable[..., Any]) -> Callable[..., Any]:
 def explain(error: TypeError, method: Callable[..., Any], arguments: Sequence[Any], keywords: Mapping[str, Any]) -> str:
     """Return a better message for an error that is about the arguments of this call, or else ''."""
     called = method.__name__
-    if called == "__init__" and arguments:  # which a public class may inherit from an internal one
+    is_constructor = called == "__init__" and bool(arguments)
+    if is_constructor:  # which a public class may inherit from an internal one
         called = next(filter(is_ours, type(arguments[0]).__mro__)).__name__
     is_unbound = error.__traceback__ is not None and error.__traceback__.tb_next is None
     known = list_keywords(method)
@@ -73,7 +74,8 @@ def explain(error: TypeError, method: Callable[..., Any], arguments: Sequence[An
     # Steps pass their options on, so a wrong one fails further down.
     wrong = [keyword for keyword in unknown if is_unbound or f"argument {keyword!r}" in str(error)]
     if known is not None and wrong:
-        fix = suggest_keyword(wrong[0], known) or describe_arguments(method, len(arguments), known)
+        fix = suggest_attribute(wrong[0], type(arguments[0])) if is_constructor else ""
+        fix = fix or suggest_keyword(wrong[0], known) or describe_arguments(method, len(arguments), known)
         return f"{called}() got an unexpected keyword argument {wrong[0]!r}. {fix}"
     if not is_unbound:
         return ""
