@@ -101,8 +101,9 @@ def run_bolt(
     `()`), and `event_time` names the field that holds the event time.
 
     For several inputs, as in a join, `rows` is a dict from each component, or (component, stream) pair, to its rows.
-    A stateful bolt gets them merged by event time, or else in turns. `fields`, `key` and `event_time` apply to all
-    inputs, unless they are dicts too. An input that such a `key` leaves out is broadcast, as by `all_grouping`.
+    A stateful bolt gets them merged by event time, or else in turns, and the dict's order breaks ties. `fields`, `key`
+    and `event_time` apply to all inputs, unless they are dicts too. An input that such a `key` leaves out is broadcast,
+    as by `all_grouping`.
 
     The bolt runs in virtual time. The calls are `prepare`, `execute` for each row, `tick` (`ticks` times), `on_end` and
     `cleanup`. Returns what the bolt emitted on its default stream.
@@ -122,7 +123,8 @@ def run_bolt(
     inputs = read_inputs(bolt, name_inputs(rows, component), fields, key, event_time)
     topology = topology_around(bolt, inputs, config or {})
     sources: dict[str, Any] = {each.subscription.source: topology.load(each.subscription.source) for each in inputs}
-    for source in sources.values():
+    for rank, source in enumerate(sources.values()):
+        source.rank = rank
         source.ticking = ticks > 0
     with trial_cluster(
         timeout_s, seed=seed, raise_errors=raise_errors, check_values=check_values, secrets=secrets, burst=burst

@@ -256,6 +256,19 @@ def test_an_input_without_a_key_is_broadcast() -> None:
     assert run_bolt(Screen(), rows, key={"sent": ["parcel"]}, event_time="at") == [("a",), ("b",)]
 
 
+@pytest.mark.parametrize("event_time", [None, "at"])
+@pytest.mark.parametrize("names", [("rules", "rows"), ("limits", "rows"), ("rows", "limits")])
+def test_ties_between_inputs_go_by_the_order_of_the_dict(names, event_time) -> None:
+    class Name(StatefulBolt):
+        outputs = ("input",)
+
+        def execute(self, tup: Tuple) -> None:
+            self.emit([tup.component])
+
+    run = run_bolt(Name(), {name: [{"at": 1}, {"at": 2}] for name in names}, event_time=event_time)
+    assert [name for (name,) in run] == [*names, *names]
+
+
 def test_ticks_wait_for_all_inputs() -> None:
     class Total(Bolt):
         outputs = ("count",)
