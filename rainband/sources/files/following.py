@@ -4,7 +4,8 @@ The files alone cannot tell. A link that returns to a log must continue it, and 
 must make them the latest again. So the consumers decide, and they decide only this:
 
     Rotations are always followed. If a spout feeds only side inputs or broadcasts, an earlier target of a link is left
-    after a minute, and is read again if the link returns. A file that is read again then needs no notice.
+    after a minute, and a copy that is not named like a rotation at once. A file or target that returns is read again,
+    which then needs no notice.
 """
 
 from __future__ import annotations

@@ -7,13 +7,13 @@ from __future__ import annotations
 
 import os
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import cache
 from math import inf
 from typing import NamedTuple
 
 from rainband.sources.files.finding import Entry, LocalFiles
-from rainband.sources.files.tracking import Tracked, Tracker, family_of, original_of, path_of
+from rainband.sources.files.tracking import DATED, Position, Tracked, Tracker, family_of, original_of, path_of
 
 LINGER_S = 60.0  # before a target is left, because its writer may have last lines, and a removed link may return
 EARLIER_FILES_MAX = 50  # of each link, because one that moves on every hour would collect them without end
@@ -125,13 +125,17 @@ class VersionLinks(Links):
         self.left_at: dict[str, float] = {}  # by earlier target
 
     def release_old_files(self, now: float) -> None:
-        """Also end the files of each target that was left a while ago, or an edit there would become the latest."""
+        """Also end copies, and the files of each target that was left a while ago. An edit there must not go live."""
         super().release_old_files(now)
         target_of = cache(lambda link: os.path.realpath(os.path.join(self.files.folder, link)))  # even if it dangles
         by_target = defaultdict(list)
         for file in self._list_linked():
-            if file.entry is not None and file.entry.link and file.position.target != target_of(file.entry.link):
+            if file.entry is None or not file.entry.link:
+                continue
+            if file.position.target != target_of(file.entry.link):
                 by_target[file.position.target].append(file)
+            elif file.is_copy and _has_unrelated_name(file.entry) and _is_read(file):
+                self.tracker.release(file)  # at once, because a restart forgets that it is a copy
         self.left_at = {target: self.left_at.get(target, now) for target in by_target}
         for target, files in by_target.items():
             if now - self.left_at[target] >= LINGER_S and all(map(_is_read, files)):
@@ -139,14 +143,15 @@ class VersionLinks(Links):
                     self.tracker.release(file)
 
     def extend(self, matching: list[Entry], beside: list[Entry]) -> tuple[list[Entry], list[Entry]]:
-        """Also end the partition of a target that a link has returned to, and leave out the unused versions."""
+        """Also end the partitions of files and targets that have returned, and leave out the unused versions."""
         resumed = [file for file in self.tracker.files.values() if file.entry is None and not file.is_gone]
-        oldest_first = sorted(resumed, key=lambda file: (len(file.name), file.name))
+        oldest_first = _sort_oldest_first(resumed)
         self.targets |= {path_of(file.name): file.position.target for file in oldest_first if file.position.target}
         matching, beside = super().extend(matching, beside)
         for file in resumed:
             if not file.position.target:  # 0.15.0 stored none, so the link may have moved
                 file.is_earlier_version = is_link(self.files, file.path)
+        self._release_restored(matching)
         self.tracker.ignore_backups([entry for entry in matching if entry.target], beside)
         unused = self._find_unused_versions(beside)
         if self.moves:
@@ -154,6 +159,31 @@ class VersionLinks(Links):
             unused -= skipped
             self._supersede(restarted={entry.link for entry in skipped})
         return matching, [_with_own_target(entry) for entry in beside if entry not in unused]
+
+    def _release_restored(self, matching: list[Entry]) -> None:
+        """End each file that was moved away and is back at its path, so that it is read again from its start."""
+        by_path = {entry.path: entry for entry in matching}
+        for file in self._list_moved_away():
+            entry = by_path.get(path_of(file.name))
+            if entry is not None and self._is_same_file(file.position, entry):
+                file.is_earlier_version = True
+                self.tracker.release(file)
+
+    def _list_moved_away(self) -> list[Tracked]:
+        """Return the files that were last seen under another name than the one that they began with."""
+        files = self.tracker.files.values()
+        moved = [file for file in files if file.entry is not None and file.entry.path != path_of(file.name)]
+        if resumed := [file for file in files if file.entry is None]:
+            # A position stores no name, but only the newest file of a path can have been there before the stop.
+            newest = {path_of(file.name): file for file in _sort_oldest_first(files)}
+            moved += [file for file in resumed if newest[path_of(file.name)] is not file]
+        return [file for file in moved if not file.is_gone]
+
+    def _is_same_file(self, position: Position, entry: Entry) -> bool:
+        """Compare the content too, because inodes are reused."""
+        if entry.inode != position.inode or not position.head_size:
+            return False
+        return position.fits(self.tracker.head_of(entry))
 
     def _find_unused_versions(self, beside: list[Entry]) -> set[Entry]:
         """Return the files that are numbered like a target, but are neither being read, nor compressed from one."""
@@ -189,6 +219,17 @@ class VersionLinks(Links):
             file.not_in = move.entry
             if (file.position.target, file.position.inode) == (move.entry.target, move.entry.inode):
                 self.tracker.release(file)
+
+
+def _sort_oldest_first(files: Iterable[Tracked]) -> list[Tracked]:
+    """Sort partitions by the number in their name, which counts the files that have had their path."""
+    return sorted(files, key=lambda file: (len(file.name), file.name))
+
+
+def _has_unrelated_name(entry: Entry) -> bool:
+    """Whether it is rules.txt.bak or rules.draft.txt beside the target rules.txt, and so not named like a rotation."""
+    is_rotation = original_of(entry.path) or DATED.fullmatch(os.path.basename(entry.path))
+    return entry.path != entry.target and not is_rotation
 
 
 def _with_own_target(entry: Entry) -> Entry:

@@ -65,7 +65,8 @@ class Position(NamedTuple):
 @dataclass
 class Tracked:
     """`entry` is where it was last seen, `is_gone` says that it is nowhere now, and `not_in` is a file that only
-    begins like it. `was_replaced`: another file has its path. `is_earlier_version`: it may vanish without a loss."""
+    begins like it. `was_replaced`: another file has its path. `is_earlier_version`: it may vanish without a loss.
+    `is_copy`: it continues in a copy, which no writer of the original has open."""
 
     name: str
     position: Position
@@ -74,6 +75,7 @@ class Tracked:
     is_gone: bool = False
     was_replaced: bool = False
     is_earlier_version: bool = False
+    is_copy: bool = False
 
     @property
     def path(self) -> str:
@@ -121,6 +123,8 @@ class Listing:
                 continue
             is_unchanged = entry == file.entry or position.has_version_of(entry)
             if is_unchanged or not position.head_size or position.fits(self.head_of(entry)):
+                if entry.identity != position.inode:
+                    file.is_copy = True
                 file.entry = self.free.pop(entry.path)
                 file.position = position._replace(inode=entry.identity, target=entry.target or position.target)
                 return True

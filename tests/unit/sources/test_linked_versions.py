@@ -146,6 +146,8 @@ LOG = "add x/app.log a1; point x/app.log; run"
 RELEASES = "add x/rules a1; add y/rules a2; point x; run"
 NUMBERED = "add v/rules.txt.1 a1; point v/rules.txt.1; run"
 MOVED = f"{LOG}; add y/app.log a2; point y/app.log; run"
+WITHDRAWN = "rename x/app.log x/app.log.bak; add x/app.log a2; run"
+DRAFTED = f"{LOG}; copy x/app.log x/app.draft.log; add x/new a2; rename x/new x/app.log; run; run"
 ALL = "broadcast log side table"
 SITUATIONS = [
     # Rotations
@@ -247,6 +249,39 @@ SITUATIONS = [
         "on to a longer copy of a rotated log",
         f"{LOG}; rename x/app.log x/app.log.1; add x/app.log b1; run; add y/app.log b1 c1; point y/app.log; run",
         "a1 b1 c1",
+    ),
+    # Backups and drafts
+    situation("restored", f"{LOG}; {WITHDRAWN}; rename x/app.log.bak x/app.log", "a1 a2", "a1 a2 a1"),
+    situation(
+        "restored in a stop",
+        f"{LOG}; {WITHDRAWN}; stop; rename x/app.log.bak x/app.log",
+        "a1 a2",
+        "a1 a2 a1",
+        gaps=ALL,
+    ),
+    situation(
+        "restored, and then a stop",
+        f"{LOG}; {WITHDRAWN}; rename x/app.log.bak x/app.log; run; stop; add x/app.log b1",
+        "a1 a2 b1",
+        "a1 a2 a1 b1",
+    ),
+    situation(
+        "restored without a link",
+        f"add x/app.log a1; run; {WITHDRAWN}; rename x/app.log.bak x/app.log",
+        "a1 a2",
+        "a1 a2 a1",
+        followed="x/app.log",
+    ),
+    situation("restored by copying", f"{LOG}; {WITHDRAWN}; copy x/app.log.bak x/app.log", "a1 a2 a1", gaps="log"),
+    situation("restored from a copy", f"{DRAFTED}; rename x/app.draft.log x/app.log", "a1 a2", "a1 a2 a1"),
+    situation("a draft", f"{DRAFTED}; add x/app.draft.log z1", "a1 a2 z1", "a1 a2"),
+    situation("a draft written in a stop", f"{DRAFTED}; stop; add x/app.draft.log z1", "a1 a2 z1", "a1 a2"),
+    situation(
+        "a new log with the inode of a rotation that was compressed in a stop",
+        f"{LOG}; rename x/app.log x/app.log.1; add x/app.log a2; run; stop; copy x/app.log.1 x/app.log.2; "
+        "compress x/app.log.2; rename x/app.log.1 x/spare; rename x/app.log x/app.log.1; truncate x/spare; "
+        "add x/spare b1; rename x/spare x/app.log",
+        "a1 a2 b1",
     ),
     # Numbered targets
     situation("a staged version", f"{NUMBERED}; add v/rules.txt.2 z1", "a1 z1", "a1"),
