@@ -2,7 +2,8 @@
 
 `progress` has the rules for one spout and for one bolt, `exchange` the messages between workers, and `relay` their
 route among many workers. All are told the time. worker/watermarks.py feeds them in each pass, and gives the results to
-the tasks. `hold_limit` decides when a slow row stops holding them back, and `activity` when a source is idle.
+the tasks. `hold_limit` decides when a slow row stops holding them back, `activity` when a source is idle, and `arrival`
+when a join's table has arrived.
 
 Workers tell each other how far their spouts have come in event time. The watermark of a bolt is the lowest time of
 everything *above* it, which means upstream. While spouts are idle, only a *provisional* watermark advances. A task that
