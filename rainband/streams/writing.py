@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from os import PathLike
 from typing import Any, NoReturn, get_args
 from zlib import crc32
@@ -11,7 +11,8 @@ from zlib import crc32
 from rainband import Sink, Tuple
 from rainband.bad_values import bad_value
 from rainband.models import PYDANTIC, family_of
-from rainband.streams.elements import fields_of, record_of
+from rainband.streams.elements import Windowed, WindowUpdate, fields_of, record_of
+from rainband.streams.hints import snake_case
 
 LABEL_LENGTH_MAX = 40
 CREDENTIALS = re.compile(r"(?<=://)[^/]*@|[?&][^=&]*(?:pass|pwd|secret|token|key|sig)[^=&]*=[^&]*", re.IGNORECASE)
@@ -33,6 +34,23 @@ def columns_of(element: Any) -> dict[str, Any]:
             problem = "write() got a dict with the key '', but a column needs a name: rename or drop that key"
             raise bad_value(TypeError(problem))
     return columns
+
+
+def describe_misplaced_times(kind: Any, fields: Sequence[str]) -> str:
+    """Return a warning if `fields` would give another item of a window's result the name of its start or end, or ""."""
+    items = kind._fields if kind is Windowed or kind is WindowUpdate else ()
+    if len(fields) != len(items) or set(fields) <= set(items):  # then they are not taken by position
+        return ""
+    name_by_item = dict(zip(items, fields, strict=True))
+    for time in ("start", "end"):
+        named_like_it = [item for item, name in name_by_item.items() if time in re.findall("[a-z]+", snake_case(name))]
+        if named_like_it and time not in named_like_it:
+            item = named_like_it[0]
+            return (
+                f"fields={list(fields)} renames {list(items)} in that order, so the column {name_by_item[item]!r} gets "
+                f"the window's {item}, not its {time}. Reorder the names, or use map to make a dict of the columns"
+            )
+    return ""
 
 
 def describe_dump_difference(kind: Any) -> str:

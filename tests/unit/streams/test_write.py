@@ -219,3 +219,32 @@ def test_waiting_rows_reach_their_own_sink_when_a_deploy_reorders_the_sinks(caps
         cluster.advance(30)
     written = sorted(capsys.readouterr().out.splitlines())
     assert written == ["jam {'item': 'jam', 'cents': 4}", "tea {'item': 'tea', 'cents': 3}"]
+
+
+def count_warnings(fields, early_s=None):
+    views = StreamBuilder("views").source([{"page": "home", "at": 61}], event_time="at").key_by("page")
+    counts = views.window(Tumbling(60), lateness_s=0, early_s=early_s).count()
+    counts.filter(bool).write(PrintSink(), fields=fields.split(), name="out")
+    return [warning for warning in counts.builder.create_topology().warnings if "fields=" in warning]
+
+
+@pytest.mark.parametrize(
+    ("fields", "early_s", "text"),
+    [
+        ("key start end views", None, "the column 'start' gets the window's value, not its start"),
+        ("page window_start window_end views", None, "the column 'window_start' gets the window's value"),
+        ("endTime page views since", None, "the column 'endTime' gets the window's key, not its end"),
+        ("page views end start is_final", 1, "the column 'start' gets the window's end"),
+    ],
+)
+def test_fields_that_misname_the_times_of_a_window_get_a_warning(fields, early_s, text):
+    (warning,) = count_warnings(fields, early_s)
+    assert warning.startswith("'out': ")
+    assert text in warning
+
+
+@pytest.mark.parametrize(
+    "fields", ["page views start end", "start end key value", "end value", "page spend since until", "k end_sum a end"]
+)
+def test_fields_that_fit_a_window_get_no_warning(fields):
+    assert count_warnings(fields) == []
