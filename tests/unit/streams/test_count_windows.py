@@ -10,7 +10,7 @@ import pytest
 from rainband import Last, ListEditor, run_topology
 from rainband.state.collections import ListTable
 from rainband.state.tables import FOREVER, Call
-from rainband.streams import StreamBuilder
+from rainband.streams import StreamBuilder, run_stream
 
 VALUES = {
     "floats": [0.1, 1e16, -1e16, 0.7, -0.0],
@@ -76,3 +76,9 @@ def test_remembered_values_belong_to_their_items_and_count_until_their_row_is_ev
     assert table.memory_beside(row) > 800
     table.evicted(row)
     assert table.memory_beside(row) == 0
+
+
+@pytest.mark.parametrize(("method", "expected"), [("first", [1, 1, 1, 1, 1, 2, 3]), ("last", [1, 2, 3, 4, 5, 6, 7])])
+def test_first_and_last_of_scalars_work_in_windows_that_overlap_widely(method, expected):
+    windows = StreamBuilder("job").source(range(1, 8)).window(Last(5, every=1))
+    assert [window.value for window in run_stream(getattr(windows, method)())] == expected
