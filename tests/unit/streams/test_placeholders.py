@@ -1,0 +1,103 @@
+"""A `merge` that ignores one of its values loses no element, and a real one keeps its shortcuts."""
+
+import operator
+from functools import partial, wraps
+
+import pytest
+
+from rainband import Sessions, Sliding, Tumbling, run_topology
+from rainband.streams import StreamBuilder, run_stream
+from rainband.streams.aggregates import Custom
+
+
+def add_one(count, _):
+    return count + 1
+
+
+def discard(one, other):
+    del other
+    return one
+
+
+def refuse(one, other):
+    raise NotImplementedError
+
+
+class Merger:
+    def __call__(self, one, other):
+        return one
+
+    def keep(self, one, other):
+        return one
+
+    def add(self, one, other):
+        return one + other
+
+
+@wraps(discard)
+def decorated(*values):
+    return sum(values)
+
+
+PLACEHOLDERS = {
+    "older": lambda one, other: one,
+    "newer": lambda one, other: other,
+    "copy": lambda one, other: int(one),
+    "constant": lambda *_: 0,
+    "deleted": discard,
+    "raises": refuse,
+    "object": Merger(),
+    "method": Merger().keep,
+    "partial": partial(lambda scale, one, other: one * scale, 1),
+}
+REAL = {
+    "built-in": max,
+    "operator": operator.add,
+    "conditional": lambda one, other: other if one is None else one,
+    "comprehension": lambda one, other: [item + other[0] for item in one],
+    "inner function": lambda one, other: one + sum(other for _ in "a"),
+    "any number": lambda *values: sum(values),
+    "method": Merger().add,
+    "partial": partial(lambda unused, one, other: one + other, 1),
+    "decorated": decorated,
+}
+
+
+def numbers(times):
+    return StreamBuilder("job").source(list(times), event_time=float)
+
+
+@pytest.mark.parametrize("name", PLACEHOLDERS)
+def test_a_placeholder_is_recognized(name):
+    assert Custom(0, add_one, PLACEHOLDERS[name]).has_placeholder()
+
+
+@pytest.mark.parametrize("name", REAL)
+def test_a_real_merge_is_no_placeholder(name):
+    assert not Custom(0, add_one, REAL[name]).has_placeholder()
+
+
+def test_keeping_the_newer_value_is_real_if_add_does_the_same():
+    assert Custom(None, lambda _, element: element, lambda old, new: new).can_combine()
+
+
+@pytest.mark.parametrize("name", ["older", "newer", "constant"])
+@pytest.mark.parametrize("kind", [Tumbling(60), Sliding(60, every_s=10), None], ids=str)
+def test_a_placeholder_loses_no_element(kind, name):
+    if kind is None:
+        counts = numbers(range(50)).key_by(type_name).aggregate(0, add_one, PLACEHOLDERS[name]).final()
+    else:
+        counts = numbers(range(50)).window(kind, 0).aggregate(0, add_one, PLACEHOLDERS[name])
+    assert max(result[1] for result in run_stream(counts)) == 50
+
+
+def type_name(element):
+    return type(element).__name__
+
+
+@pytest.mark.parametrize("in_place", [False, True])
+@pytest.mark.parametrize(("times", "notices"), [([0, 4, 8, 30], 0), ([0, 8, 4, 30, 38, 34], 1)])
+def test_sessions_report_a_placeholder_once_they_merge(times, notices, in_place):
+    sessions = numbers(times).window(Sessions(5), 100).aggregate(0, add_one, discard, in_place=in_place)
+    errors = run_topology(sessions.builder.create_topology()).errors()
+    assert ["ignores one of their values" in each.error for each in errors] == [True] * notices
