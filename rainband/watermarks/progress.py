@@ -12,6 +12,8 @@ as this bolt, or one below it, has something to fire. So it never goes back, and
 closed:
 
     last row at 10, windows of 100, 15 minutes of silence   ->   provisionally 880, but the watermark stays at 100
+
+An outage or a pause interrupts the silence, which then continues where it stopped, unless a source has had a newer row.
 """
 
 from __future__ import annotations
@@ -408,6 +410,9 @@ class BoltProgress:
         self.last = BEGINNING
         self.idle_since: float | None = None
         self.idle_from = BEGINNING
+        self.idle_readings: list[dict[str, Reading]] = []  # of each spout by worker, when the last silence began
+        self.idle_watermark = BEGINNING  # their combined watermark
+        self.idle_to = BEGINNING  # the provisional watermark of the spouts when that silence ended
         self.waking_until: float | None = None
         self.provisional = BEGINNING
         self.has_silence = False
@@ -424,7 +429,7 @@ class BoltProgress:
     def advance(self, sources: Mapping[str, SourceReadings], now: float) -> float:
         """Update and return the watermark. Advance those `above` first."""
         reading = combine([sources[name].combined for name in self.spouts])
-        time = self._time_of_spouts(reading, now)
+        time = self._time_of_spouts(reading, sources, now)
         self.last = reading.last
         self.has_silence = reading.silent_at != END
         # A bolt above may have come further than this worker has heard of its spouts.
@@ -437,19 +442,30 @@ class BoltProgress:
         self.held_by = self._furthest_behind(sources, time)
         return self.watermark
 
-    def _time_of_spouts(self, reading: Reading, now: float) -> float:
+    def _time_of_spouts(self, reading: Reading, sources: Mapping[str, SourceReadings], now: float) -> float:
         """The provisional watermark of the spouts. While all are idle, it advances with `now`."""
         if reading.is_idle:
             if self.idle_since is None:
                 self.idle_since = now
-                self.idle_from = self.provisional + self.lateness_s
+                self._begin_silence(reading, sources)
             return max(reading.watermark, self.idle_from) + now - self.idle_since
         if self.idle_since is not None:
+            self.idle_to = max(self.idle_watermark, self.idle_from) + now - self.idle_since
             self.idle_since, self.waking_until = None, now + WAKING_S
         if self.waking_until is not None and now < self.waking_until:
             return min(reading.watermark, reading.silent_at)
         self.waking_until = None
         return reading.watermark
+
+    def _begin_silence(self, reading: Reading, sources: Mapping[str, SourceReadings]) -> None:
+        """Choose the time from which a silence counts."""
+        self.idle_from = self.provisional + self.lateness_s
+        # The combined reading would hide the new rows of a source that is behind another.
+        readings = [dict(sources[name].heard) for name in self.spouts]
+        if readings == self.idle_readings:
+            self.idle_from = max(self.idle_from, self.idle_to)
+        self.idle_readings = readings
+        self.idle_watermark = reading.watermark
 
     def _furthest_behind(self, sources: Mapping[str, SourceReadings], time: float) -> str:
         """The source that holds the watermark back, for people to read."""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from rainband.watermarks.progress import BEGINNING, END, BoltProgress, Reading, SourceReadings, SpoutProgress, combine
 
 
@@ -45,6 +47,19 @@ def test_when_all_are_silent_time_goes_on_at_the_pace_of_the_real_clock() -> Non
     assert bolt.advance(sources(clicks=Reading(101)), 1061) == 120, "it never goes back"
     assert bolt.advance(sources(clicks=Reading(101, True)), 1091) == 120
     assert bolt.advance(sources(clicks=Reading(101, True)), 1092) == 121, "an old row does not make it stand still"
+
+
+@pytest.mark.parametrize(("gateway", "provisional"), [(40, 230), (41, 110)], ids=["outage", "newer-row"])
+def test_silence_continues_unless_a_source_has_had_a_newer_row(gateway, provisional) -> None:
+    def idle(watermark):
+        return Reading(watermark, True, silent_at=watermark)
+
+    bolt = BoltProgress(["alarms", "gateway"], [], 0)
+    bolt.advance(sources(alarms=idle(100), gateway=idle(40)), 1000)
+    bolt.advance(sources(alarms=idle(100), gateway=Reading(gateway)), 1120)
+    bolt.advance(sources(alarms=idle(100), gateway=idle(gateway)), 1500)
+    bolt.advance(sources(alarms=idle(100), gateway=idle(gateway)), 1510)
+    assert bolt.provisional == provisional
 
 
 def test_silence_before_a_restart_counts() -> None:
