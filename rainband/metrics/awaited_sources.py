@@ -24,11 +24,14 @@ def find_waits_for_outages(now: Statistics) -> Iterator[Finding]:
             for spout in clock_of(components, origin).awaited_spouts or [origin]:
                 if spout in components and clock_of(components, spout).activity == Activity.DOWN:
                     waiting_bolts[spout].append(name)
+    paused = [f"`{name}`" for name in components if clock_of(components, name).activity == Activity.PAUSED]
     for spout, bolts in waiting_bolts.items():
         text = f"{_describe_wait(bolts, spout)}, which is down."
+        if paused:
+            text += f" Nothing is read from {listed(paused)} meanwhile, so all other results of those rows wait too."
         cure = (
-            "They will follow when it is back. To let time go on without it, deploy with outage_hold_s = 0 on "
-            f"`{spout}`. The rows that it has missed may then be late."
+            "They will follow when it is back. To let time go on without it, set the attribute outage_hold_s = 0 on "
+            f"`{spout}`, or that option of its SQL table, and deploy. The rows that it has missed may then be late."
         )
         yield Finding.of(Verdict.DEGRADED, KIND, text, cure, spout)
 
