@@ -2,6 +2,7 @@
 
 import asyncio
 import threading
+import time
 from datetime import timedelta
 from math import inf
 
@@ -11,6 +12,7 @@ from rainband import InvalidTopology, LocalCluster, ReliableSpout, Spout, Tumbli
 from rainband.sources import IterableSpout, Reader, Source, SourceSpout
 from rainband.streams import StreamBuilder
 from rainband.topology.source_traits import SourceTraits
+from rainband.watermarks.progress import LEAD_ROWS_MAX
 
 CONFIG = {"topology.spout.wait.ms": 500, "topology.checkpoint.interval.secs": 10}
 IDLE_S = 4
@@ -98,11 +100,11 @@ FAILING = {
 }
 
 
-def beside_a_healthy_source(spout, **attributes):
+def beside_a_healthy_source(spout, healthy=None, **attributes):
     vars(spout).update({"idle_s": IDLE_S, **attributes})
     builder = StreamBuilder("plant", CONFIG)
     north = builder.source(spout, name="north")
-    south = builder.source(metered(Meter()), name="south")
+    south = builder.source(healthy or metered(Meter()), name="south")
     north.merge(south).window(Tumbling(4), lateness_s=1).count(name="counts").to("show", lambda count: None)
     return builder.create_topology()
 
@@ -149,6 +151,161 @@ def test_a_source_that_cannot_go_back_is_idle_in_an_outage(spout):
         running = cluster.submit(beside_a_healthy_source(spout))
         cluster.advance(20)
         assert len(running.executed("show")) == 4
+
+
+def put_far_ahead(cluster, running, name):
+    """As if the spout had emitted more rows than may be ahead of another source. Returns how many it has emitted."""
+    topology_id = running.summary().topology_id
+
+    def add_rows(engine):
+        spouts = [spout for _, worker in engine.workers(topology_id) for spout in worker.wiring.local_spouts.values()]
+        (emitter,) = [spout.runner.emitter for spout in spouts if spout.component == name]
+        emitter.progress.count_ahead("", LEAD_ROWS_MAX + 1)
+        return emitter.begun
+
+    return cluster.do(add_rows)
+
+
+@pytest.mark.slow
+def test_a_source_with_a_backlog_pauses_in_the_outage_of_another_and_health_names_it():
+    with LocalCluster(virtual_clock=True, raise_errors=False) as cluster:
+        running = cluster.submit(beside_a_healthy_source(ReliableGateway("reports", back_at=30)))
+        cluster.advance(12)
+        emitted = put_far_ahead(cluster, running, "south")
+        cluster.advance(12)
+        assert running.statistics().components["south"].emitted <= emitted + 2
+        (wait,) = waits_of(running)
+        assert "which is down. Nothing is read from `south` meanwhile" in wait.text
+        cluster.advance(12)
+        assert running.statistics().components["south"].emitted > 60
+
+
+@pytest.mark.slow
+def test_a_source_that_would_lose_its_rows_goes_on_in_the_outage_of_another():
+    with LocalCluster(virtual_clock=True, raise_errors=False) as cluster:
+        running = cluster.submit(beside_a_healthy_source(ReliableGateway("reports"), metered(LiveMeter())))
+        cluster.advance(12)
+        emitted = put_far_ahead(cluster, running, "south")
+        cluster.advance(12)
+        assert running.statistics().components["south"].emitted >= emitted + 20
+        (wait,) = waits_of(running)
+        assert "`south`" not in wait.text
+
+
+class Ticker(Spout):
+    outputs = ("at",)
+    event_time = "at"
+
+    def __init__(self, age_s):
+        self.age_s = age_s
+
+    async def next_tuple(self):
+        await asyncio.sleep(0.002)
+        self.emit([time.time() - self.age_s], message_id=None)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("age_s", "pauses"), [(0, False), (600, True)])
+def test_a_plain_spout_pauses_only_in_a_backfill(age_s, pauses):
+    def is_paused(now):
+        return now.components["south"].event_clock.activity == "paused"
+
+    with LocalCluster() as cluster:
+        running = cluster.submit(beside_a_healthy_source(Ticker(3600), Ticker(age_s), idle_s=600))
+        running.wait_until(lambda now: now.components["south"].emitted > 10, 30)
+        emitted = put_far_ahead(cluster, running, "south")
+        now = running.wait_until(lambda now: is_paused(now) or now.components["south"].emitted > emitted + 100, 30)
+        assert is_paused(now) == pauses
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("source", "pauses"), [(LiveMeter, False), (Meter, True)])
+def test_a_source_that_would_lose_its_rows_goes_on_while_a_table_is_down(monkeypatch, source, pauses):
+    monkeypatch.setattr("rainband.worker.bolts.side_inputs.KEPT_MAX", 10)
+    builder = StreamBuilder("plant", CONFIG)
+    table = builder.source(ReliableGateway("reports"), name="north").key_by("at")
+    builder.source(metered(source()), name="south").key_by("at").latest_join(table).to("show", lambda pair: None)
+    with LocalCluster(virtual_clock=True, raise_errors=False) as cluster:
+        running = cluster.submit(builder.create_topology())
+        cluster.advance(20)
+        assert (running.statistics().components["south"].emitted < 20) == pauses
+
+
+class Reconnecting(ReliableSpout):
+    """After its only row, it is down for the last second of every ten. `open` sets the `options`."""
+
+    outputs = ("at",)
+    event_time = "at"
+    has_emitted = False
+
+    def __init__(self, **options):
+        self.options = options
+
+    def open(self, context):
+        self.context = context
+        vars(self).update(self.options)
+
+    async def next_tuple(self):
+        await asyncio.sleep(0.5)
+        if not self.has_emitted:
+            self.has_emitted = True
+            self.emit([0], message_id=0)
+        self.context.report_outage("no route" if asyncio.get_running_loop().time() % 10 >= 9 else None)
+
+
+def count_by_window(spout, size_s, workers=1):
+    builder = StreamBuilder("plant", {**CONFIG, "topology.workers": workers})
+    counts = builder.source(spout, name="north").window(Tumbling(size_s), lateness_s=0).count()
+    counts.to("show", lambda count: None)
+    return builder.create_topology()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("workers", [1, 4])
+def test_the_silence_between_short_outages_adds_up(workers):
+    with LocalCluster(virtual_clock=True, record=True, raise_errors=False) as cluster:
+        running = cluster.submit(count_by_window(Reconnecting(idle_s=IDLE_S), 12, workers))
+        cluster.advance(23)
+        assert not running.executed("show"), "an outage and the idle_s after it do not count"
+        cluster.advance(10)
+        assert len(running.executed("show")) == 1
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("idle_s", "results"), [(2, 1), (timedelta(seconds=2), 1), (timedelta(minutes=10), 0)])
+def test_idle_s_may_be_set_in_open(idle_s, results):
+    spout = Reconnecting(idle_s=idle_s)
+    spout.idle_s = IDLE_S
+    with LocalCluster(virtual_clock=True, record=True, raise_errors=False) as cluster:
+        running = cluster.submit(count_by_window(spout, 2))
+        cluster.advance(6 if results else 20)
+        assert len(running.executed("show")) == results
+
+
+class ImpatientGateway(ReliableGateway):
+    def open(self, context):
+        super().open(context)
+        self.outage_hold_s = timedelta(seconds=2)
+
+
+@pytest.mark.slow
+def test_outage_hold_s_may_be_set_in_open():
+    with LocalCluster(virtual_clock=True, record=True, raise_errors=False) as cluster:
+        running = cluster.submit(beside_a_healthy_source(ImpatientGateway("reports")))
+        cluster.advance(23)
+        assert len(running.executed("show")) == 5
+
+
+@pytest.mark.slow
+def test_a_bad_idle_s_that_is_set_in_open_gets_a_notice():
+    spout = Reconnecting(idle_s=None)
+    spout.idle_s = IDLE_S
+    with LocalCluster(virtual_clock=True, record=True) as cluster:
+        running = cluster.submit(count_by_window(spout, 2))
+        cluster.advance(8)
+        (notice,) = running.errors()
+        assert "idle_s was set to None, so it keeps its previous value" in notice.error
+        assert len(running.executed("show")) == 1
 
 
 @pytest.mark.parametrize("value", [-1, "5m", True])
