@@ -78,7 +78,7 @@ jobs: {}
 #    files: {orders.py: "..."}      # its project. Or name an `image` with the code, and a `workingDir`
 #    name: ""                       # of the topology, if it differs from the key
 #    args: []
-#    config: {topology.workers: 2}
+#    config: {topology.parallelism: 2}   # like -p 2: two workers, and two tasks wherever the results stay the same
 #    requirements: [requirements.txt]
 #    options: [--verify=30]         # further options of `rainband submit`
 #    stateChanges:                  # applied only by the first deploy with this version

@@ -13,6 +13,7 @@ from rainband.sinks.keys import field_names, key_json, key_text
 from rainband.sinks.messages import Message, Outcome
 from rainband.sinks.needed_columns import require_columns
 from rainband.sinks.refusals import encode_batch
+from rainband.topology.divisions import ONE_WRITER
 
 PAUSES_S = (0.02, 0.05, 0.1, 0.2, 0.4, 0.8, 1.0, 1.0)  # after throttled requests in a row. Then the write fails
 
@@ -23,6 +24,7 @@ class KeyedMessageSink(Sink):
     blocking = True
     allows_at_least_once = True
     delivery_guarantee = "each row is written at least once"
+    _division = ONE_WRITER
 
     def __init__(self, name: str, key: Sequence[str], format: Format | None) -> None:
         self.name = name

@@ -16,6 +16,7 @@ from rainband.formats.encoding import MESSAGE_FORMATS, checked_format
 from rainband.sinks.keys import field_names, key_json, key_text
 from rainband.sinks.needed_columns import require_columns
 from rainband.sinks.refusals import encode_batch
+from rainband.topology.divisions import ONE_WRITER
 
 REQUEST_RECORDS, REQUEST_BYTES = 500, 5 << 20
 RECORD_KIB, KEY_CHARACTERS = 1024, 256
@@ -37,6 +38,7 @@ class KinesisSink(Sink):
     blocking = True
     allows_at_least_once = True
     delivery_guarantee = "each row is written at least once"
+    _division = ONE_WRITER
 
     def __init__(
         self,

@@ -15,6 +15,7 @@ from rainband.formats.encoding import MESSAGE_FORMATS, checked_format
 from rainband.formats.kinds import uses_registry
 from rainband.sinks.needed_columns import require_columns
 from rainband.sinks.refusals import encode_batch
+from rainband.topology.divisions import ONE_WRITER
 
 PLACE = re.compile(r"\{([^{}]+)\}")
 MEDIA_TYPES = {Json: "application/json", Csv: "text/csv; charset=utf-8", Lines: "text/plain; charset=utf-8"}
@@ -72,6 +73,7 @@ class MessageSink(Sink):
 
     blocking = True
     allows_at_least_once = True
+    _division = ONE_WRITER
 
     def __init__(self, address: Address, format: Format | None, route: str) -> None:
         self.address = address

@@ -13,6 +13,7 @@ from rainband.formats import Csv, Format, Json, Lines
 from rainband.formats.encoding import FileEncoder, Layout, checked_format
 from rainband.formats.plain import columns_of, runs_of
 from rainband.sinks.refusals import encode_batch
+from rainband.topology.divisions import ONE_WRITER
 
 CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 NOT_ASCII = re.compile(r"[^\x00-\x7f]+")
@@ -26,6 +27,7 @@ class PrintSink(Sink):
     _commits_cheaply = True
     delivery_guarantee = "each row is printed once, or again if its worker dies"
     _is_json = False  # stored pickles may lack it
+    _division = ONE_WRITER
 
     def __init__(self, *, format: Format | None = None) -> None:
         self._encoder = FileEncoder(checked_format("PrintSink", format, (Json, Csv, Lines)), {}, ())

@@ -13,6 +13,7 @@ from rainband.formats.fields import Fields
 from rainband.sources.contract import Block, Reader, Source
 from rainband.sources.plausible import PlausibleField
 from rainband.sources.spout import Model, SourceSpout
+from rainband.topology.divisions import ONE_PARTITION
 
 RATE = 10
 BOUNDED_ROWS = 1000
@@ -141,6 +142,8 @@ class Schedule(NamedTuple):
 
 class GeneratedSource(Source):
     """Has one partition, so the rows and their order do not depend on the number of tasks."""
+
+    _division = ONE_PARTITION
 
     def __init__(self, rate: float, rows: int | None, start_s: float | None) -> None:
         self.rate, self.rows, self.start_s = rate, rows, start_s

@@ -19,6 +19,7 @@ from rainband.sources.contract import Reader, SourceContext
 from rainband.sources.messages import MessageSource, MessageSpout, Metadata, QueueReader, when_readable
 from rainband.sources.mqtt_filters import Filters, identifier_of, is_shared
 from rainband.sources.spout import Model
+from rainband.topology.divisions import ONE_PARTITION
 from rainband.topology.source_traits import SourceTraits
 
 FILTER = re.compile(r"((\+|[^/+#]*)/)*(\+|#|[^/+#]*)")
@@ -83,6 +84,7 @@ class MqttSource(MessageSource):
     blocking = True
     replays = False
     delivery_guarantee = "each message of QoS 1 or 2 counts at least once, as long as the broker keeps the session"
+    _division = ONE_PARTITION
 
     def _describe_source(self) -> SourceTraits:
         # Brokers drop messages of QoS 0, and others beyond a short queue.

@@ -16,6 +16,7 @@ from rainband.formats import Decoder, Fields
 from rainband.sources.contract import Block, Reader, Source, SourceContext
 from rainband.sources.iterables import AsTheyAre
 from rainband.sources.spout import Model, SourceSpout
+from rainband.topology.divisions import ONE_PARTITION
 
 LOOK_S = 0.01
 UNREAD_S = 30.0  # after which `put` stops waiting for a job to start
@@ -175,6 +176,7 @@ class Room:
 class Pushed(Source):
     ends = True
     delivery_guarantee = "each row counts exactly once, unless the program crashes before the next checkpoint"
+    _division = ONE_PARTITION
 
     def __init__(self, buffer: Buffer) -> None:
         self.buffer = buffer

@@ -29,6 +29,7 @@ from rainband.sources.redis_identity import (
     pairs,
 )
 from rainband.sources.spout import Model
+from rainband.topology.divisions import DIVIDES, ONE_PARTITION
 from rainband.topology.source_traits import SourceTraits
 
 BEGINNING = "0-0"
@@ -96,7 +97,8 @@ class RedisSource(MessageSource):
         start = self.begin
         if self.begin.endswith(f"-{2**64 - 1}"):  # the last id before a time
             start = start_text((order(self.begin)[0] + 1) / 1000)
-        return replace(super()._describe_source(), start=start, has_broker=True)
+        division = DIVIDES if len(self.streams) > 1 else ONE_PARTITION
+        return replace(super()._describe_source(), start=start, has_broker=True, division=division)
 
     def _topic_of(self, partition: str) -> str:
         return partition

@@ -26,6 +26,7 @@ from rainband.sources.contract import Block, Reader, Source, SourceContext
 from rainband.sources.copies import is_copied
 from rainband.sources.late_commits import LateCommits
 from rainband.sources.spout import Model, SourceSpout
+from rainband.topology.divisions import ONE_PARTITION
 
 if TYPE_CHECKING:
     from sqlalchemy import Select
@@ -94,6 +95,7 @@ class QuerySource(Source):
     poll_s: float
 
     blocking = True
+    _division = ONE_PARTITION
 
     def __post_init__(self) -> None:
         self.ends = not self.growing

@@ -16,6 +16,7 @@ from rainband.streams.bolts import PlainSteps, Steps
 from rainband.streams.elements import packed
 from rainband.streams.functions import name_of, without_partial
 from rainband.streams.program import Program
+from rainband.topology.divisions import is_marked_divisible
 
 COPIES = "separate-copies"
 NOT_SENDABLE = (
@@ -54,6 +55,12 @@ def owner_of(function: Any) -> object:
     owner = function.__self__ if inspect.ismethod(function) else function
     is_built_in = type(owner).__module__.partition(".")[0] in ("rainband", "builtins", "operator")
     return None if is_built_in or isinstance(owner, type) else owner
+
+
+def has_undeclared_owner(function: Any) -> bool:
+    """Whether it is, or is a method of, an object of the user's that does not say `divisible = True`."""
+    owner = owner_of(function)
+    return owner is not None and not is_marked_divisible(owner)
 
 
 class Processed(NamedTuple):

@@ -20,7 +20,15 @@ from rainband.records.statistics import ClusterSummary, Errors, Stacks, Statisti
 from rainband.topology.plan import Plan
 from rainband.ui import storm_api
 from rainband.ui.access import JSON, Caller, Role
-from rainband.ui.answers import ListedTopologies, ListedVersions, Outcomes, Settings, TopologyGraph, WorkerLogLevels
+from rainband.ui.answers import (
+    Division,
+    ListedTopologies,
+    ListedVersions,
+    Outcomes,
+    Settings,
+    TopologyGraph,
+    WorkerLogLevels,
+)
 from rainband.ui.cluster_view import ClusterView
 from rainband.ui.planned import settings_of_daemons
 from rainband.ui.questions import (
@@ -36,6 +44,7 @@ from rainband.ui.questions import (
     RollbackTrial,
     Since,
     StormQuery,
+    WantedDivision,
     WantedEvents,
     WantedLetters,
     WantedLogs,
@@ -92,6 +101,9 @@ class Endpoint:
 
 def _rebalance(view: ClusterView, asked: Question) -> Done:
     order: RebalanceOrder = asked.given
+    if isinstance(order.parallelism, int):
+        workers = order.workers or order.parallelism
+        return view.order(Rebalance(asked.name, order.wait_s, workers, divide_into=order.parallelism))
     return view.order(Rebalance(asked.name, order.wait_s, order.workers, order.parallelism))
 
 
@@ -193,6 +205,13 @@ ENDPOINTS = (
         Events,
         lambda view, asked: Events(view.running(asked.name).timeline(asked.given.seconds, asked.given.limit)),
         WantedEvents,
+    ),
+    Endpoint(
+        f"{NAMED}/division",
+        "The tasks that a rebalance with one number would give its components. It changes nothing",
+        Division,
+        lambda view, asked: view.division(asked.name, asked.given.parallelism),
+        WantedDivision,
     ),
     Endpoint(
         f"{NAMED}/errors",

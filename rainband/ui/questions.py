@@ -11,6 +11,7 @@ from rainband.records.logs import LINES_MAX
 from rainband.records.questions import LogLevel
 
 Seconds = Annotated[float, msgspec.Meta(ge=0, le=WAIT_MAX_S)]
+Parallelism = Annotated[int, msgspec.Meta(ge=1, le=10_000)]
 
 
 class Nothing(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -135,11 +136,20 @@ class KillOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class RebalanceOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """New numbers of workers, or of executors by component. Without any, the topology is only spread evenly again."""
+    """New numbers of workers, or of executors by component. Without any, the topology is only spread evenly again.
+
+    A single number as `parallelism` works like `rainband rebalance -p`.
+    """
 
     workers: Annotated[int, msgspec.Meta(ge=1, le=10_000)] | None = None
-    parallelism: dict[str, Annotated[int, msgspec.Meta(ge=1, le=100_000)]] = {}
+    parallelism: dict[str, Annotated[int, msgspec.Meta(ge=1, le=100_000)]] | Parallelism = {}
     wait_s: Seconds | None = None
+
+
+class WantedDivision(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The N of `-p N`."""
+
+    parallelism: Parallelism = 2
 
 
 class StormQuery(msgspec.Struct, frozen=True):

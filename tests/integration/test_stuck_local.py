@@ -142,4 +142,4 @@ def test_it_exits_although_process_pools_are_open(tmp_path):
     command = [*COMMAND, "local", str(tmp_path / "pool.py"), "-n", "2"]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=PATIENT_S, check=True)
     assert "drained after" in done.stdout
-    assert "add --processes" in done.stderr
+    assert "pass -p 2" in done.stderr

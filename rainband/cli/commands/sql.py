@@ -88,9 +88,9 @@ def sql_command(
         print_note(f"warning: {risk}")
     report: Report = _stop_if_unread
     if (workers := max(topology.plan.workers, *[step.executors for step in topology.plan.components.values()])) > 1:
-        flags: list[tuple[str, object]] = [("-n", workers), ("--secrets", secrets), ("--timeout", timeout_s)]
+        flags: list[tuple[str, object]] = [("--secrets", secrets), ("--timeout", timeout_s)]
         flags += [("--config", config_file), *[("-c", setting) for setting in settings]]
-        report = with_core_note(report, _note, advise_processes(text, parallelism, flags))
+        report = with_core_note(report, _note, advise_processes(text, workers, flags))
     with name_letter_file(topology, deadline, _note), ExitStack() as stack:
         with make_cluster(stack, deadline, secrets=secrets) as cluster:
             running = cluster.submit(topology)
@@ -114,14 +114,11 @@ def sql_command(
     return 1 if gave_up(statistics) else 0
 
 
-def advise_processes(text: str, parallelism: int | None, flags: list[tuple[str, object]]) -> str:
-    """Return how to run a query with `rainband local`, which needs a file and has no --parallelism."""
-    file = text if is_sql_file(text) else "FILE.sql"
-    steps = [] if is_sql_file(text) else [f"save the query as {file}"]
-    if parallelism is not None:
-        steps.append(f"put SET parallelism = {parallelism}; in the file")
-    steps.append(f"run: {write_processes_command(file, flags)}")
-    return ", then ".join(steps)
+def advise_processes(text: str, workers: int, flags: list[tuple[str, object]]) -> str:
+    """Return how to run a query with `rainband local`, which needs a file."""
+    if is_sql_file(text):
+        return f"run: {write_processes_command(text, workers, flags)}"
+    return f"save the query as FILE.sql, then run: {write_processes_command('FILE.sql', workers, flags)}"
 
 
 def _note(text: str) -> None:

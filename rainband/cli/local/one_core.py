@@ -29,18 +29,18 @@ def with_core_note(report: Report, note: Callable[[str], None], advice: str) -> 
     return report_and_note
 
 
-def write_processes_command(file: str, options: Sequence[tuple[str, object]]) -> str:
+def write_processes_command(file: str, workers: int, options: Sequence[tuple[str, object]]) -> str:
     """Return the command that runs `file` with a process for each worker, and with the options that are not None."""
-    words = ["rainband", "local", file, "--processes"]
+    words = ["rainband", "local", file, "-p", str(workers)]
     for flag, value in options:
         if value is not None:
             words += [flag, str(value)]
     return shlex.join(words)
 
 
-def write_cluster_command(file: str) -> str:
+def write_cluster_command(file: str, workers: int) -> str:
     """Return the commands that run `file` on a cluster, for a run with --state, which --processes does not support."""
-    return f"rainband up --state DIR, and then rainband submit {shlex.quote(file)}"
+    return f"rainband up --state DIR, and then rainband submit {shlex.quote(file)} -p {workers}"
 
 
 def write_arguments(arguments: Sequence[str]) -> str:

@@ -53,7 +53,7 @@ def make_fingerprint(
     parts = {
         "release": [VERSION, *sys.version_info[:2]],
         "target": [file, attribute, topology.script, *arguments, revision],
-        "settings": {name: value for name, value in topology.plan.config.items() if name != "topology.requirements"},
+        "settings": {key: value for key, value in topology.plan.settings.items() if key != "topology.requirements"},
         "files": _hash_code(project, file) | _hash_files(list_package_files(topology.plan).items()),
         "requirements": _describe_requirements(requirements),
     }

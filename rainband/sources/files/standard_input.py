@@ -17,6 +17,7 @@ from rainband.sources.contract import Block, Reader, Source, SourceContext
 from rainband.sources.files.source import Records, decode_text_again, format_of, records_of
 from rainband.sources.files.streams import PIECE, Content
 from rainband.sources.files.text import BLOCK_BYTES, TextOptions, TextRecords
+from rainband.topology.divisions import ONE_PARTITION
 
 NAME = "standard input"
 BURST_READS = 256
@@ -61,6 +62,7 @@ class StandardInput(Source):
 
     ends = _takes_each = True
     replays = False
+    _division = ONE_PARTITION
 
     def __init__(self, process: int, options: TextOptions) -> None:
         self.process = process
@@ -68,7 +70,8 @@ class StandardInput(Source):
 
     def start(self, context: SourceContext) -> None:
         if os.getpid() != self.process:
-            raise UsageError("a worker has no standard input", "Use `rainband local` without --processes, or a file")
+            fix = "Use `rainband local` without --processes and -p, or a file"
+            raise UsageError("a worker has no standard input", fix)
         super().start(context)
 
     def open(self, partition: str, position: Any) -> Reader:

@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 
 from rainband.durations import Seconds
 from rainband.sources.contract import SourceContext
+from rainband.topology.divisions import QUEUE
 
 NO_METADATA: Mapping[str, object] = MappingProxyType({})
 
@@ -53,6 +54,10 @@ class LeasedQueue:
 
     context: SourceContext
     """The context that was passed to `start`."""
+
+    def _choose_division(self) -> str:
+        """Say whether `topology.parallelism` may give its spout more tasks."""
+        return QUEUE
 
     def reads_from(self) -> Mapping[str, str | Sequence[str]]:
         """Identify the queue, as `Source.reads_from` does."""

@@ -99,7 +99,8 @@ class LeasedSource(MessageSource):
         self.METADATA = {"message_id": attrgetter("id"), **offered}  # type: ignore[misc]
 
     def _describe_source(self) -> SourceTraits:
-        return replace(super()._describe_source(), has_broker=True, redelivers=True)
+        division = self.queue._choose_division()
+        return replace(super()._describe_source(), has_broker=True, redelivers=True, division=division)
 
     def reads_from(self) -> Mapping[str, str | Sequence[str]]:
         return self.queue.reads_from()

@@ -23,6 +23,7 @@ from rainband.sources.messages import MessageSource, MessageSpout, Metadata
 from rainband.sources.nats.reader import ALL_SUBJECTS, EARLIEST, LATEST, NatsReader
 from rainband.sources.nats.subjects import overlaps
 from rainband.sources.spout import Model
+from rainband.topology.divisions import DIVIDES, ONE_PARTITION
 from rainband.topology.source_traits import SourceTraits
 
 FORMER = "former partition "  # begins the name of a note
@@ -89,7 +90,8 @@ class NatsSource(MessageSource):
     _former: Sequence[tuple[str, Any]] = ()  # the filters that only earlier deploys have read, each with its position
 
     def _describe_source(self) -> SourceTraits:
-        return replace(super()._describe_source(), start=start_text(self.begin), has_broker=True)
+        division = DIVIDES if len(self.subjects) > 1 else ONE_PARTITION
+        return replace(super()._describe_source(), start=start_text(self.begin), has_broker=True, division=division)
 
     def _topic_of(self, partition: str) -> str:
         return partition

@@ -15,6 +15,7 @@ from rainband.sources.contract import SourceContext
 from rainband.sources.leased.queue import NO_METADATA, LeasedQueue, Message
 from rainband.sources.pulsar.deliveries import Deliveries, Receipt
 from rainband.sources.pulsar.session import Session, Subscription
+from rainband.topology.divisions import DIVIDES, QUEUE
 
 BATCH_MAX = 1000
 WAITING_ACKS_MAX = 100_000
@@ -44,6 +45,10 @@ class PulsarQueue(LeasedQueue):
         self.subscription = subscription
         self.keeps_order = keeps_order
         self.batch_max = min(BATCH_MAX, (in_flight + 1) // 2)  # so `receive` is always asked for a whole batch
+
+    def _choose_division(self) -> str:
+        """Only an exclusive subscription always gives a key's messages to one task."""
+        return DIVIDES if self.subscription.kind == "exclusive" else QUEUE
 
     def reads_from(self) -> dict[str, str | list[str]]:
         return {**self.address.place(), "topic": list(self.subscription.topics), "subscription": self.subscription.name}

@@ -6,10 +6,11 @@ import pytest
 
 from kit.queries import topology_of
 from rainband.sources import KafkaSpout, MqttSpout, PostgresChanges, RabbitSpout, SocketSpout, SqsSpout
+from rainband.topology.divisions import DIVIDES, ONE_PARTITION
 from rainband.topology.source_traits import SourceTraits, describe_source
 
 URL = "postgresql://localhost/shop"
-SLOT = SourceTraits(captures_changes=True, confirms_rows=True, forgets_committed=True)
+SLOT = SourceTraits(captures_changes=True, confirms_rows=True, forgets_committed=True, division=ONE_PARTITION)
 
 
 def test_a_component_without_a_source_has_the_defaults():
@@ -18,8 +19,10 @@ def test_a_component_without_a_source_has_the_defaults():
 
 def test_a_spout_has_the_traits_of_its_source():
     topic = KafkaSpout("orders", servers="localhost:9092", group="shop", start="committed", outputs=["n"])
-    assert describe_source(topic) == SourceTraits(start="committed", confirms_rows=True, has_broker=True)
-    assert describe_source(SocketSpout("localhost", 9999, outputs=["n"])) == SourceTraits(keeps_backlog=False)
+    traits = SourceTraits(start="committed", confirms_rows=True, has_broker=True, division=DIVIDES)
+    assert describe_source(topic) == traits
+    feed = SocketSpout("localhost", 9999, outputs=["n"])
+    assert describe_source(feed) == SourceTraits(keeps_backlog=False, division=ONE_PARTITION)
 
 
 def test_only_queues_deliver_the_rows_of_a_dead_worker_again():

@@ -1,0 +1,51 @@
+"""Declares which components of a query `topology.parallelism` may divide: see topology/divisions.py."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Collection, Mapping
+
+from rainband import TopologyBuilder
+from rainband.sql.plan import Table
+from rainband.sql.planning.script import Script
+from rainband.sql.running.hold import StageBolt
+from rainband.sql.running.merging import Merge
+from rainband.sql.running.run import Run
+from rainband.topology.divisions import (
+    DIVIDES,
+    DIVISIBLE,
+    MIXES,
+    ORDERED,
+    UNDECLARED,
+    is_marked_divisible,
+    is_users,
+)
+from rainband.topology.outer_variables import find_changed_variable
+from rainband.topology.source_traits import describe_source
+
+
+def note_divisions(
+    builder: TopologyBuilder, script: Script, names: Collection[str], spouts: Mapping[Table, str]
+) -> None:
+    """Record the division of the components `names` of a script. Its sinks declare their own."""
+    calls = [function.call for function in script.functions]
+    owners = [call.__self__ if inspect.ismethod(call) else call for call in calls]
+    has_undeclared_object = any(is_users(owner) and not is_marked_divisible(owner) for owner in owners)
+    changed_variable = find_changed_variable(calls)
+    tables = {name: table for table, name in spouts.items()}
+    for declared in builder._components:
+        component = declared.snapshot.original
+        if declared.id in tables:
+            division = _choose_for_table(tables[declared.id], describe_source(component).division)
+        elif declared.id in names and isinstance(component, Run | StageBolt | Merge):
+            division = ORDERED if script.may_depend_on_arrival else DIVIDES
+        else:
+            continue
+        if has_undeclared_object and division in DIVISIBLE:  # any component may call it
+            division = UNDECLARED
+        builder._note_row_order(declared.id, division=division, changed_variable=changed_variable)
+
+
+def _choose_for_table(table: Table, of_source: str) -> str:
+    """A key may recur in a later file, and the time of arrival depends on the order too."""
+    return ORDERED if of_source == MIXES and (table.replaces or table.has_arrival_time) else of_source

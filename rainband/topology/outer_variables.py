@@ -1,0 +1,96 @@
+"""Finds a variable outside a user's function that the function seems to change. It is a guess, so it only warns."""
+
+from __future__ import annotations
+
+import dis
+import inspect
+from collections import deque
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from functools import partial
+from types import CodeType, FunctionType
+
+from rainband.topology.divisions import is_marked_divisible
+
+COLLECTIONS = (set, dict, list, deque)
+CHANGING_METHODS = {"add", "append", "appendleft", "clear", "discard", "extend", "insert", "pop", "popleft", "remove"}
+CHANGING_METHODS |= {"popitem", "setdefault", "update"}
+STORES = ("STORE_ATTR", "STORE_SUBSCR", "STORE_SLICE", "DELETE_ATTR", "DELETE_SUBSCR")
+LOADS = ("LOAD_GLOBAL", "LOAD_DEREF", "LOAD_FAST")  # the prefixes of these instructions' names
+
+
+def find_changed_variable(functions: Iterable[object]) -> str:
+    """Return the name of an outer variable that one of the functions changes, or "".
+
+    The helpers that a function calls in its own module count too.
+    """
+    todo = [(function, _bind_partial(function)) for function in functions]
+    seen: set[int] = set()
+    for function, arguments in todo:  # which grows
+        while type(function) is partial:
+            function = function.func
+        if type(function) is not FunctionType or id(function) in seen or is_marked_divisible(function):
+            continue
+        seen.add(id(function))
+        if (function.__module__ or "").partition(".")[0] == "rainband":
+            continue
+        variables = _list_outer_variables(function) | arguments
+        for code in _walk_code(function.__code__):
+            if name := _find_change(code, variables, function.__code__.co_freevars):
+                return name
+        for value in variables.values():
+            if type(value) is FunctionType and value.__module__ == function.__module__:
+                todo.append((value, {}))
+    return ""
+
+
+def _bind_partial(function: object) -> dict[str, object]:
+    """Return the arguments that a `partial` passes to every call, by name."""
+    if type(function) is not partial or type(function.func) is not FunctionType:
+        return {}
+    return dict(zip(function.func.__code__.co_varnames, function.args, strict=False)) | function.keywords
+
+
+def _walk_code(code: CodeType) -> Iterator[CodeType]:
+    yield code
+    for constant in code.co_consts:
+        if inspect.iscode(constant):
+            yield from _walk_code(constant)
+
+
+def _list_outer_variables(function: FunctionType) -> dict[str, object]:
+    """Return the globals that it uses, its closure and its default arguments, by name."""
+    code = function.__code__
+    steps = [step for inner in _walk_code(code) for step in dis.get_instructions(inner)]
+    variables = {step.argval: function.__globals__.get(step.argval) for step in steps if step.opname == "LOAD_GLOBAL"}
+    for name, cell in zip(code.co_freevars, function.__closure__ or (), strict=True):
+        with suppress(ValueError):  # it has no value yet
+            variables[name] = cell.cell_contents
+    parameters = code.co_varnames[: code.co_argcount]
+    variables.update(zip(reversed(parameters), reversed(function.__defaults__ or ()), strict=False))
+    return variables | (function.__kwdefaults__ or {})
+
+
+def _find_change(code: CodeType, variables: dict[str, object], closure: tuple[str, ...]) -> str:
+    # An expression such as `counts[key]` begins where the name of its variable does.
+    loaded_at: dict[tuple[int | None, int | None], str] = {}
+    for step in dis.get_instructions(code):
+        if step.opname == "STORE_GLOBAL" or (step.opname == "STORE_DEREF" and step.argval in closure):
+            return str(step.argval)
+        start = (step.positions.lineno, step.positions.col_offset) if step.positions else (None, None)
+        if step.opname.startswith(LOADS):
+            for name in step.argval if isinstance(step.argval, tuple) else [step.argval]:  # 3.13 loads two at once
+                if name in variables and _is_made_to_change(variables[name]):
+                    return str(name)
+            if step.argval in variables:
+                loaded_at[start] = step.argval
+        elif name := loaded_at.get(start, ""):
+            calls_changing_method = step.opname in ("LOAD_ATTR", "LOAD_METHOD") and step.argval in CHANGING_METHODS
+            if step.opname in STORES or (calls_changing_method and issubclass(type(variables[name]), COLLECTIONS)):
+                return name
+    return ""
+
+
+def _is_made_to_change(value: object) -> bool:
+    """Whether it is an iterator or an empty collection. `isinstance` would make a lazy proxy load its object."""
+    return issubclass(type(value), Iterator) or (issubclass(type(value), COLLECTIONS) and not value)
