@@ -49,7 +49,7 @@ class ConvertedKeys:
         old = self.mapping.old.components[self.mapping.old.component_of[task]]
         if old.states.get(table, True) or (place := self.mapping.state(old.id, table)) == NOWHERE:
             return
-        if self.mapping.renamed.get((old.id, "")) == (old.id, ""):  # the user says that its keys are the same
+        if self.mapping.is_confirmed(old.id):  # the user says that its keys are the same
             return
         bolt, live = self.mapping.new.components[place[0]], [row for row in rows if len(row) > 1]
         for spout, fields in self.converted.items():

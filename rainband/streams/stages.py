@@ -62,6 +62,11 @@ class Stage:
         first = self.first
         return first.key_steps if isinstance(first, Head) and self.key else ()
 
+    @property
+    def has_automatic_name(self) -> bool:
+        named_after = self.steps if self.owner is None else [self.owner]
+        return not any(step.name for step in named_after)
+
     def can_run(self, step: Step) -> bool:
         """Whether the step fits this kind of bolt."""
         # Users add the error lists while rows are waiting, so these must not change the bolts or their names.

@@ -104,7 +104,7 @@ def test_internal_states_are_named_only_if_they_must_be_dropped_one_by_one():
     for review in review_of(old, old), review_of(old, new), review_of(old, new, Adjustments(["orders"])):
         assert "._" not in repr(review)
     fixes = [outcome.fix for outcome in review_of(old, new) if outcome.fix]
-    assert fixes == ["Use --drop-state orders or --rename-state orders=NEW"]
+    assert fixes == ["Use --drop-state orders or --rename-state orders=sums"]
     assert "--drop-state orders._" in repr(review_of(old, new, Adjustments((), {"orders._tuples": "sums._tuples"})))
 
 

@@ -99,7 +99,7 @@ def test_tasks_keep_their_slots_under_another_name_and_beside_a_new_task(cluster
 
 def test_a_deploy_that_the_plans_refuse_pauses_nothing(cluster, running):
     before = running.summary().assignment.version
-    with pytest.raises(Refused, match=r"no bolt has the state 'count\.count' any more"):
+    with pytest.raises(Refused, match=r"no bolt has the state 'count' any more.* --rename-state count=tally"):
         cluster.submit(topology("tally"), replace=True)
     assert running.summary().assignment.version == before
 

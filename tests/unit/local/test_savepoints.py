@@ -450,7 +450,7 @@ def test_a_bolt_that_keeps_tuples_or_timers_must_have_a_successor(kept: Bolt) ->
     with LocalCluster(virtual_clock=True, seed=1) as cluster:
         cluster.submit(made("old"))
         with pytest.raises(
-            Refused, match=r"no bolt takes over the rows waiting in 'old'.*--drop-state old or .*old=NEW"
+            Refused, match=r"no bolt takes over the rows waiting in 'old'.*--drop-state old or .*old=new"
         ):
             cluster.submit(made("new"), replace=True)
         cluster.submit(made("new"), replace=True, rename_state={"old": "new"})

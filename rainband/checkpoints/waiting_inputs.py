@@ -1,0 +1,106 @@
+"""Decides where the tuples that wait in a bolt continue, if a new version gives it other inputs. Pure.
+
+old: orders -> total       new: orders -> filter -> total       they wait in `filter` instead
+old: orders -> filter -> total       new: orders -> total       their elements are unpacked into fields
+"""
+
+from __future__ import annotations
+
+from rainband.checkpoints.mapping import StateMapping
+from rainband.topology.plan import ComponentPlan, consumers_of
+
+Address = tuple[str, str]
+"""A component and one of its streams."""
+
+WHOLE_ELEMENT = "value"  # the last field of a stream between two steps
+
+
+class WaitingInputs:
+    """The inputs of the `old` bolt, and of the `new` one that takes it over."""
+
+    def __init__(self, mapping: StateMapping, old: ComponentPlan, new: ComponentPlan) -> None:
+        self._mapping = mapping
+        self._old = old
+        self._new = new
+
+    def match(self, address: Address, is_result: bool = False) -> Address | None:
+        """Return the input that continues an old one. Below a renamed or inserted bolt, it has the same fields.
+
+        What waits in a sink `is_result`. It is always written, because no task computes it again.
+        """
+        mapping = self._mapping
+        fields = mapping.old.components[address[0]].streams[address[1]].fields
+        fields_by_input = {
+            (source.component, source.stream): {*mapping.new.components[source.component].streams[source.stream].fields}
+            for source in self._new.inputs
+        }
+        successor = (mapping.component(address[0]), address[1])
+        if successor in fields_by_input:
+            return successor
+        old_inputs = [(source.component, source.stream) for source in self._old.inputs]
+        fitting = list(fields_by_input)
+        if not is_result:
+            continued = {(mapping.component(component), stream) for component, stream in old_inputs}
+            fitting = [new for new in fitting if new not in continued and fields_by_input[new].issuperset(fields)]
+        # Both sides of a join may have the same fields. Then the stream, or the order of subscriptions, decides.
+        same_place = [new for old, new in zip(old_inputs, fields_by_input, strict=False) if old == address]
+
+        def rank(new: Address) -> tuple[int, bool, bool]:
+            return len(fields_by_input[new].intersection(fields)), new[1] == address[1], new in same_place
+
+        return max(fitting, key=rank, default=None)
+
+    def match_removed_step(self, address: Address) -> Address | None:
+        """Return the source that a stream's step now reads itself, if it got its elements whole from `address`."""
+        old = self._mapping.old
+        sender = old.components[address[0]]
+        if not (self._new.is_step and sender.is_step and sender.streams[address[1]].fields[-1:] == (WHOLE_ELEMENT,)):
+            return None
+        source, *others = self._new.inputs
+        if others or self._mapping.new.components[source.component].is_step:
+            return None
+        above = {self._mapping.component(name) for name in old.components if sender.id in old.downstream(name)}
+        return (source.component, source.stream) if source.component in above else None
+
+    def find_inserted_step(self) -> ComponentPlan | None:
+        """Return the new step that now reads the only input of a stream's step, if that cannot take its old tuples.
+
+        They wait there instead. So it must lead nowhere else, where they would arrive for a second time.
+        """
+        if not (self._old.is_step and self._new.is_step and len(self._old.inputs) == 1):
+            return None
+        mapping = self._mapping
+        (source,) = self._old.inputs
+        if self._can_take((source.component, source.stream)):
+            return None
+        wanted = [(mapping.component(source.component), source.stream)]
+        continued = {mapping.component(name) for name in mapping.old.components}
+        consumers = consumers_of(mapping.new.components)
+        reader = self._new
+        while len(senders := {source.component for source in reader.inputs}) == 1:
+            step = mapping.new.components[senders.pop()]
+            if step.id in continued or step.stateful or not step.is_step or consumers[step.id] != [reader.id]:
+                break
+            if [(source.component, source.stream) for source in step.inputs] == wanted:
+                return step
+            reader = step
+        return None
+
+    def may_strand_tuples(self) -> bool:
+        """Whether the tuples of an old input would have nowhere to go."""
+        sources = [source for source in self._old.inputs if (source.component, "") not in self._mapping.dropped]
+        addresses = [(source.component, source.stream) for source in sources if not source.combines]
+        return not all(map(self._can_take, addresses)) and self.find_inserted_step() is None
+
+    def _can_take(self, address: Address) -> bool:
+        return (self.match(address) or self.match_removed_step(address)) is not None
+
+
+def advise_on_stranded_tuples(mapping: StateMapping, name: str) -> str:
+    """Return the fix if no bolt takes over the tuples that wait in the old bolt `name`."""
+    if not mapping.component(name):
+        return mapping.advise_on_removal(name).fix
+    return (
+        "Its input now has other fields. To keep them, deploy once they are processed, or let each new step before it "
+        f"feed nothing else. To discard them with its state, use --drop-state {name}"
+    )
