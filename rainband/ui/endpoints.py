@@ -110,13 +110,20 @@ def _rebalance(view: ClusterView, asked: Question) -> Done:
 def _rollback(view: ClusterView, asked: Question) -> Version:
     order: RollbackOrder = asked.given
     running = view.running(asked.name)
-    return running.rollback(order.to, with_state=order.with_state, drop_state=order.drop_state, active=order.active)
+    return running.rollback(
+        order.to,
+        with_state=order.with_state,
+        drop_state=order.drop_state,
+        rename_state=order.rename_state,
+        active=order.active,
+    )
 
 
 def _try_rollback(view: ClusterView, asked: Question) -> Outcomes:
     trial: RollbackTrial = asked.given
+    adjustments = Adjustments(trial.drop_state, trial.rename_state)
     review, kept = review_rollback(
-        view.control, asked.name, trial.to, Adjustments(trial.drop_state), with_state=trial.with_state, is_dry_run=True
+        view.control, asked.name, trial.to, adjustments, with_state=trial.with_state, is_dry_run=True
     )
     plan = Plan.decode(kept.plan)
     return Outcomes(

@@ -79,13 +79,15 @@ class WantedLetters(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 class RollbackOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The version to return to, by default the one before. `with_state`: also to the state with which it ended.
 
-    `drop_state` has the components, or COMPONENT.NAME, whose current state is left out.
+    `drop_state` has the components, or COMPONENT.NAME, whose current state is left out. `rename_state` gives state to
+    a component with another name.
     """
 
     to: int | None = None
     with_state: bool = False
     active: bool = True
     drop_state: tuple[str, ...] = ()
+    rename_state: dict[str, str] = {}
 
 
 class RollbackTrial(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -94,6 +96,7 @@ class RollbackTrial(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     to: int | None = None
     drop_state: tuple[str, ...] = ()
     with_state: bool = False
+    rename_state: dict[str, str] = {}
 
 
 class ReplayOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

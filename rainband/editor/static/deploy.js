@@ -72,7 +72,7 @@ export class Deploy {
     try {
       await draft.queue;
       if (isDryRun) asked.replaces = (await ask("/api/topologies")).topologies.some((one) => one.name === draft.topology);
-      const order = { name: draft.name, text: draft.text, version: draft.file.version, overwrite: asked.overwrite, replace: asked.replaces, drop_state: asked.handover.dropState };
+      const order = { name: draft.name, text: draft.text, version: draft.file.version, overwrite: asked.overwrite, replace: asked.replaces, drop_state: asked.handover.dropState, rename_state: asked.handover.renameState };
       if (isDryRun) [asked.found, asked.now] = [await call("deploy", { ...order, dry_run: true }), asked.replaces && await ask(this.path)];
       else await this.submit(order, asked);
     } catch (error) {

@@ -11,16 +11,22 @@ const ORDER = ["refused", "dropped", "starts over", "keeps nothing", "continues"
 export class Handover {
   /** `changed` is called after each choice, and should make a new dry run. */
   constructor(changed) {
-    Object.assign(this, { changed, dropped: [], startsOver: false });
+    Object.assign(this, { changed, dropped: [], renamed: {}, startsOver: false });
   }
 
   get dropState() {
     return this.startsOver ? [EVERYTHING] : this.dropped;
   }
 
+  get renameState() {
+    return Object.fromEntries(Object.entries(this.renamed).filter(([name]) => !this.startsOver && !this.dropped.includes(name)));
+  }
+
   /** The same for the command line. */
   get options() {
-    return this.dropState.map((name) => ` --drop-state ${name === EVERYTHING ? `'${name}'` : name}`).join("");
+    const drops = this.dropState.map((name) => ` --drop-state ${name === EVERYTHING ? `'${name}'` : name}`);
+    const renames = Object.entries(this.renameState).map(([name, successor]) => ` --rename-state ${name}=${successor}`);
+    return [...drops, ...renames].join("");
   }
 
   choose(choice) {
@@ -43,19 +49,31 @@ export class Handover {
     const steps = (some) => [...new Set(some.map((one) => one.step || labelOf(labels, one.component)))];
     const [begun, kept] = [fresh, continuing].map((some) => steps(some.filter((one) => one.keeps_step_state)));
     const refused = [...new Set(notable.filter((one) => one.result === "refused" && one.component).map((one) => one.component))];
+    const keepable = notable.filter((one) => one.rename_to);
+    const choices = keepable.length > 0 ? "Keep that state, drop it, or start from the beginning." : "Undo the change, drop that state, or start from the beginning.";
     const goesOn = continuing.some((one) => now.components[one.component]?.kind === "spout");
     const losesRows = notable.some((one) => one.reason === "without_state" && now.components[one.component]?.kind !== "spout");
-    return [found.refused ? h("p", { key: "verdict", class: "finding failing" }, "The cluster would reject this change because state would be lost. Start from the beginning, or drop that state.")
+    return [found.refused ? h("p", { key: "verdict", class: "finding failing" }, `The cluster would reject this change because state would be lost. ${choices}`)
       : goesOn && h("p", { key: "verdict", class: "finding degraded" }, losesRows && h("strong", null, `${LOSES_ROWS} `), now.drained ? FINISHED : GOES_ON),
     list(notable.filter((one) => !alike.includes(one) && !fresh.includes(one))),
     fresh.length > 0 && h("p", { key: "fresh" }, "Starting without state: ", h("strong", null, steps(fresh).join(", ")), ".",
       begun.some((name) => kept.includes(name)) && " Each sink has its own copy of the upstream state. Unchanged sinks keep theirs."),
     alike.length > 0 && h("p", { key: "alike" }, `This query handles deletes, so after a change it cannot reuse the state of ${steps(alike).join(", ")}.`),
-    h("label", { key: "afresh", class: "choice" }, h("input", { type: "checkbox", name: "start-over", checked: this.startsOver, disabled: busy, onchange: () => this.choose({ startsOver: !this.startsOver, dropped: [] }) }),
+    h("label", { key: "afresh", class: "choice" }, h("input", { type: "checkbox", name: "start-over", checked: this.startsOver, disabled: busy, onchange: () => this.choose({ startsOver: !this.startsOver, dropped: [], renamed: {} }) }),
       h("span", null, h("strong", null, "Start from the beginning"), h("small", null, STARTS_OVER))),
+    keepable.length > 0 && this.keeping(keepable, labels, busy),
     refused.length > 0 && h("p", { key: "drop" }, h("button", { type: "button", class: "danger", disabled: busy, onclick: () => this.choose({ dropped: [...this.dropped, ...refused] }) }, "Drop its state"),
       h("small", null, " Rows that were already read will be missing from the results.")),
     continuing.length > 0 && h("details", { key: "continuing" }, h("summary", null, "State that carries over"), list(continuing))];
+  }
+
+  /** The button that gives the state of the `refused` components to their successors. */
+  keeping(refused, labels, busy) {
+    const renames = Object.fromEntries(refused.map((one) => [one.component, one.rename_to]));
+    const successors = [...new Set(refused.map((one) => labelOf(labels, one.rename_to)))];
+    const keep = () => this.choose({ renamed: { ...this.renamed, ...renames } });
+    return h("p", { key: "keep" }, h("button", { type: "button", disabled: busy, onclick: keep }, "Keep its state"),
+      h("small", null, ` It continues as ${successors.join(", ")}. Choose this only if the stored values still mean the same.`));
   }
 }
 

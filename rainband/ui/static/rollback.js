@@ -23,7 +23,8 @@ export class Rollback {
   }
 
   get trial() {
-    return { to: this.version.number, with_state: this.withState, drop_state: this.withState ? [] : this.handover.dropState };
+    const choices = this.withState ? {} : { drop_state: this.handover.dropState, rename_state: this.handover.renameState };
+    return { to: this.version.number, with_state: this.withState, ...choices };
   }
 
   check() {
