@@ -25,7 +25,6 @@ WRITTEN_AS = {
     **dict.fromkeys(("date", "datetime", "time"), TIME),
     "bool": re.compile(r"\s*(true|false|yes|no|[tfyn01])\s*", re.IGNORECASE),
 }
-EXTREMES = ("min", "max")
 
 
 class ConvertedKeys:
@@ -63,14 +62,14 @@ class ConvertedKeys:
                     f"To keep the state, declare {field}: str in the model. To start without it, use --drop-state "
                     f"{old.id}. If its keys are still text, use --rename-state {old.id}={old.id}",
                 )
-            if bolt.layout.get("aggregate") in EXTREMES:
-                for text, field in converted_texts([row[1] for row in live], fields):
-                    raise state_mismatch(
-                        f"'{old.id}' has compared text such as {text!r:.60}, but '{spout}' now converts fields such as "
-                        f"'{field}' to {fields[field]}",
-                        f"To start without that state, use --drop-state {old.id}. If it still compares text, use "
-                        f"--rename-state {old.id}={old.id}",
-                    )
+            compared = find_compared(bolt.layout.get("aggregate", ""), [row[1] for row in live])
+            for text, field in converted_texts(compared, fields):
+                raise state_mismatch(
+                    f"'{old.id}' has compared text such as {text!r:.60}, but '{spout}' now converts fields such as "
+                    f"'{field}' to {fields[field]}",
+                    f"To start without that state, use --drop-state {old.id}. If it still compares text, use "
+                    f"--rename-state {old.id}={old.id}",
+                )
 
     def _in_key(self, bolt: ComponentPlan, spout: str) -> dict[str, str]:
         """The converted fields from which the bolt's key may come. If nothing shows which, these are all of them."""
@@ -78,6 +77,17 @@ class ConvertedKeys:
         emitted = {name for stream in self.mapping.new.components[spout].streams.values() for name in stream.fields}
         known = emitted.intersection(named if bolt.keyed_by else bolt.key_fields)
         return {name: kind for name, kind in self.converted[spout].items() if name in known or not known}
+
+
+def find_compared(aggregate: str, stored: object) -> list[object]:
+    """Return the parts of an aggregate's stored values that it will compare with later elements."""
+    if aggregate in ("min", "max", "min_by", "max_by"):
+        return [stored]
+    if aggregate == "agg" and isinstance(stored, dict):  # by slot: see `streams/several.py`
+        return [value for slot, value in stored.items() if str(slot).startswith(("min(", "max("))]
+    if aggregate == "agg" and isinstance(stored, tuple | list):
+        return [value for part in stored for value in find_compared(aggregate, part)]
+    return []
 
 
 def converted_texts(values: object, types: dict[str, str]) -> Iterator[tuple[str, str]]:
