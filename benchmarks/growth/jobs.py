@@ -86,6 +86,10 @@ def deletions(feed: Backlog) -> Stream[Any]:
     return feed.keyed(keys=1).asof_join(feed.keyed(keys=1, second=lambda _: 0, op="delete"), LONG_S)
 
 
+def summarize_sliding(feed: Backlog) -> Stream[Any]:
+    return feed.keyed(keys=1).window(Sliding(4, 1), 0).agg({"rows": "count", "low": ("number", "min")})
+
+
 def in_threes(number: int) -> int:
     return number // 3 * 600 + number % 3
 
@@ -117,10 +121,12 @@ JOBS = {
     "asof-deletions-busy": Job(deletions),
     "interval-join": Job(lambda feed: feed.keyed().join(feed.keyed(), (0, LONG_S), 0)),
     "interval-join-busy": Job(lambda feed: feed.keyed(keys=1).left_join(feed.keyed(keys=1), (0, 0.5), LONG_S)),
+    "outer-join-busy": Job(lambda feed: feed.keyed(keys=1).outer_join(feed.keyed(keys=1), (0, 0.5), LONG_S)),
     "tumbling": Job(window(Tumbling(1000 * LONG_S))),
     "tumbling-two-backlogs": Job(two_backlogs),
     "early-results-busy": Job(window(Tumbling(1), lateness_s=LONG_S, early_s=0.1, keys=1), results=None),
     "sliding-busy": Job(window(Sliding(4, 1), "collect", LONG_S, keys=1), results=lambda size: size + 3),
+    "sliding-agg-busy": Job(summarize_sliding, results=lambda size: size + 3),
     "sessions": Job(window(Sessions(LONG_S))),
     "sessions-busy": Job(window(Sessions(60), "collect", LONG_S, keys=1, second=in_threes), lambda size: size // 3 + 1),
     "last-busy": Job(lambda feed: feed.keyed(keys=1).window(Last(feed.size // 10)).count(), results=lambda _: 10),

@@ -12,12 +12,12 @@ from rainband import sources
 PROGRAM = """
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import assert_type
+from typing import Any, assert_type
 
 from rainband import Bolt, Tumbling, Tuple
 from rainband.sinks import PrintSink
 from rainband.sources import FileSpout
-from rainband.streams import Stream, StreamBuilder, Windowed
+from rainband.streams import Joined, Stream, StreamBuilder, Windowed, WindowUpdate
 
 @dataclass
 class Order:
@@ -37,6 +37,17 @@ assert_type(builder.source(FileSpout("orders.csv"), of=Order), Stream[Order])
 spikes = orders.key_by("item", "cents").map_with_state(spike, start=list).filter(bool)
 assert_type(spikes, Stream[dict[str, int]]).write(PrintSink())
 assert_type(orders.window(Tumbling(timedelta(minutes=5)), lateness_s=5).last(), Stream[Windowed[None, Order]])
+items = orders.key_by(lambda order: order.item)
+minutes = items.window(Tumbling(60), lateness_s=5)
+assert_type(items.max_by("cents").final(), Stream[tuple[str, Order]])
+assert_type(minutes.min_by(lambda order: order.cents), Stream[Windowed[str, Order]])
+assert_type(minutes.reduce(lambda one, other: Order(one.item, one.cents + other.cents)), Stream[Windowed[str, Order]])
+summary = minutes.agg({"orders": "count", "low": ("cents", "min"), "euros": (lambda order: order.cents / 100, "sum")})
+assert_type(summary, Stream[Windowed[str, dict[str, Any]]])
+counted: dict[str, Any] = {"orders": "count"}
+assert_type(items.window(Tumbling(60), 5, early_s=1).agg(counted), Stream[WindowUpdate[str, dict[str, Any]]])
+pairs = items.outer_join(items.map(lambda order: order.cents), (0, 60), lateness_s=5)
+assert_type(pairs, Stream[Joined[str, Order | None, int | None]])
 orders.map(lambda order: order.cnets)
 """
 
