@@ -119,5 +119,7 @@ def describe_arguments(method: Callable[..., Any], given: int, known: Sequence[s
     missing = list(inspect.signature(method).parameters.values())[given:]
     listed = f"Its keywords are {', '.join(sorted(known))}" if known else "It takes no keywords"
     if missing and missing[0].kind is inspect.Parameter.POSITIONAL_ONLY:
+        if str(missing[0].annotation).startswith("Mapping["):
+            return f"Pass {missing[0].name} as a dict, by position. {listed}"
         return f"Pass {missing[0].name} by position, without a name. {listed}"
     return listed

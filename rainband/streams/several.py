@@ -18,7 +18,6 @@ from rainband.streams.aggregates import BuiltIn, Seeded
 from rainband.streams.edges import Edge
 from rainband.streams.functions import field_read_by, plain_function
 from rainband.streams.getters import Getter
-from rainband.streams.hints import IN_WINDOWS, code_for
 
 Part = BuiltIn | Edge
 Slots = dict[str, Any]
@@ -39,7 +38,7 @@ class Several(Seeded):
 
     def __init__(self, aggregates: object) -> None:
         if not isinstance(aggregates, Mapping) or not aggregates or not all(type(name) is str for name in aggregates):
-            fix = f"Pass a dict that names each aggregate, for example: {code_for('agg', IN_WINDOWS)}"
+            fix = 'Pass a dict that names each aggregate, such as {"orders": "count", "lowest": ("price", "min")}'
             raise InvalidTopology(f"agg() was given {aggregates!r:.80}", fix)
         self.slot_by_name: dict[str, str] = {}
         self.parts: dict[str, Part] = {}  # by slot
@@ -90,13 +89,13 @@ class Several(Seeded):
 
 def parse_part(name: str, description: object) -> Part:
     """Return the aggregate for one item of the argument. Raises InvalidTopology."""
-    if isinstance(description, str) and description == "count":
-        return BuiltIn("count")
-    if not isinstance(description, tuple) or len(description) != 2 or description[1] not in STATISTICS:
-        raise InvalidTopology(f"agg() was given {description!r:.80} for {name!r}", HOW_TO_WRITE)
-    field_or_function, kind = description
-    function = plain_function(field_or_function, "agg")
-    return Edge(kind, function) if kind in ("first", "last") else BuiltIn(kind, function)
+    match description:
+        case "count":
+            return BuiltIn("count")
+        case tuple([operand, str(kind)]) if kind in STATISTICS and (isinstance(operand, str) or callable(operand)):
+            function = plain_function(operand, "agg")
+            return Edge(kind, function) if kind in ("first", "last") else BuiltIn(kind, function)
+    raise InvalidTopology(f"agg() was given {description!r:.80} for {name!r}", HOW_TO_WRITE)
 
 
 def name_slot(name: str, part: Part) -> str:

@@ -177,7 +177,9 @@ def test_callable_objects_are_prepared():
     assert last_value(trades([5, 3]).min_by(Discounted()))["price"] == 3
 
 
-@pytest.mark.parametrize("given", ["median", "min", ("min", "price"), ("price", "avg"), ["min", "max"], {}], ids=str)
+@pytest.mark.parametrize(
+    "given", ["median", "min", ("min", "price"), ("price", "avg"), ["min", "max"], {}, (None, "sum")], ids=str
+)
 def test_mistakes_in_agg_are_refused(given):
     for aggregates in (given, {"price": given}):
         with pytest.raises(InvalidTopology, match=r'\("price", "min"\)'):
@@ -194,6 +196,7 @@ async def look_up(*elements):
         (lambda keyed: keyed.reduce("price"), InvalidTopology, "a function of two elements"),
         (lambda keyed: keyed.reduce(look_up), InvalidTopology, "cannot await"),
         (lambda keyed: keyed.agg({"a": (look_up, "sum")}), InvalidTopology, "cannot await"),
+        (lambda keyed: keyed.agg(low=("price", "min")), TypeError, "Pass aggregates as a dict"),
         (lambda keyed: keyed.reduce(max, initializer=int), TypeError, r"use aggregate\(start, add\)"),
         (lambda keyed: keyed.max_by("price", updates="latest"), TypeError, "unexpected keyword argument 'updates'"),
     ],
