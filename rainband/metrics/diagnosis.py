@@ -17,7 +17,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec import structs
 
-from rainband.metrics.terms import USUAL_TERMS, ComponentTerms, SourceTerms, Terms
+from rainband.metrics.terms import USUAL_TERMS, ComponentTerms, DivisionTerms, SourceTerms, Terms
 from rainband.records.health import Hint, see
 from rainband.records.heartbeats import ADAPTIVE_PENDING, CREDIT, HELD_ROWS, LATE_ACKS, MAX_PENDING
 from rainband.records.placement import TopologyStatus
@@ -50,7 +50,7 @@ UNWRITTEN_S = 3.0  # that rows wait in a sink, beyond two checkpoint intervals: 
 CHEAP_S = 0.0002  # per call: beside a longer one, it does not matter whether the tuple came from another worker
 UNEVEN = 10  # the slowest hundredth of calls, as a multiple of the usual one: then both are shown
 UNORDERED = "If the order does not matter, pass parallelism=2, which lets it scale."
-READ_MORE = "Read more per call, or give it more tasks and workers."
+READ_MORE = "Read more per call, or add tasks and workers with rebalance -p."
 UNBLOCK = "If it waits for data there, set blocking = True, or return at once when there is no row."
 WAITING_SPOUTS = 0.3  # of a worker's time. They get about half of it while other tasks have work
 SLOWER_BOLT = 1.5  # a bolt that is this many times as busy as those spouts is the bottleneck instead
@@ -126,13 +126,26 @@ def _with_crossing(diagnosis: Diagnosis, statistics: Statistics, terms: Terms) -
             if spout.tasks < workers <= known.most_tasks and statistics.components[bolt].latency.p50_s < CHEAP_S:
                 if terms.find_refusal and terms.find_refusal(None, {name: workers}):
                     continue
-                advice = f"If `{name}` can split its input, give it {workers} tasks to reduce traffic between workers"
-                advice += f" (rainband rebalance {statistics.name} -e {name}={workers})."
+                advice = _advise_on_crossing(statistics, terms, name, workers)
                 if not is_bolt:
                     return structs.replace(diagnosis, cure=f"{advice} {diagnosis.cure}")
                 cure = re.sub(r": (rainband .*)", r" (\1).", diagnosis.cure)  # a full stop must not touch the command
                 return structs.replace(diagnosis, cure=f"{cure} {advice}")
     return diagnosis
+
+
+def _advise_on_crossing(statistics: Statistics, terms: Terms, spout: str, tasks: int) -> str:
+    division = terms.divide(tasks)
+    advice = f"give it {tasks} tasks to reduce traffic between workers"
+    if spout in division.gains and tasks == statistics.workers_wanted:
+        return f"As for `{spout}`, {advice} (rainband rebalance {statistics.name} -p {tasks})."
+    advice = f"If `{spout}` can split its input, {advice} (rainband rebalance {statistics.name} -e {spout}={tasks})."
+    return f"{advice} {_describe_risk(division, spout)}".rstrip()
+
+
+def _describe_risk(division: DivisionTerms, name: str) -> str:
+    """Return the sentence that says why `-p` gives a component no second task, or ""."""
+    return f"-p keeps `{name}` in one task, because {division.risks[name]}." if name in division.risks else ""
 
 
 def advise_on_backlog(statistics: Statistics, component: ComponentStatistics) -> str | Hint:
@@ -360,10 +373,16 @@ def _scale_in_order(statistics: Statistics, terms: Terms, known: SourceTerms, ne
     source = f"the source `{known.source}`, which has {known.tasks}"
     workers = statistics.workers_wanted
     if known.steps:
+        count = max(known.tasks, workers + 1 if needs_workers else workers, 2)
+        division = terms.divide(count)
+        if known.steps[-1] in division.gains:
+            advice = f"`{known.steps[-1]}` can follow its source task for task, which keeps the order"
+            return _with_rebalance(advice, statistics, terms, count, {known.steps[-1]: count})
         option = f'parallelism="source" to {listed([f"`{name}`" for name in known.steps])}'
         cure = f"For one task per task of {source}, pass {option}."
         if known.tasks == 1:
             cure += " Also raise the parallelism of that source, if it can split its input."
+            cure = f"{cure} {_describe_risk(division, known.source)}".rstrip()
         return f"`{known.steps[-1]}` has one task to keep the order. {cure} {UNORDERED}"
     if needs_workers and known.tasks > workers:
         return _with_rebalance("Spread it over more workers", statistics, terms, workers + 1, {})
@@ -390,12 +409,20 @@ def _more_workers(statistics: Statistics, terms: Terms, loads: Sequence[WorkerLo
 def _with_rebalance(
     advice: str, statistics: Statistics, terms: Terms, workers: int | None, executors: Mapping[str, int]
 ) -> str:
-    """Add the command to the advice or, if Nimbus would refuse that, the reason."""
-    if terms.find_refusal and (refusal := terms.find_refusal(workers, executors)):
+    """Add the command to the advice or, if Nimbus would refuse that, the reason. It has `-p` if that does as much."""
+    count = workers or statistics.workers_wanted
+    division = terms.divide(max(count, 2))
+    can_divide = count > 1 and bool(division.gains) and executors.items() <= division.gains.items()
+    if terms.find_refusal and (refusal := terms.find_refusal(workers, division.gains if can_divide else executors)):
         return sentence(f"{advice}. That is not possible yet: {refusal}")
+    if can_divide:
+        return f"{advice}: rainband rebalance {statistics.name} -p {count}"
     options = [f"-n {workers}"] if workers else []
-    options += [f"-e {name}={count}" for name, count in executors.items()]
-    return f"{advice}: rainband rebalance {statistics.name} {' '.join(options)}"
+    options += [f"-e {name}={tasks}" for name, tasks in executors.items()]
+    command = f"rainband rebalance {statistics.name} {' '.join(options)}"
+    if risks := " ".join(filter(None, [_describe_risk(division, name) for name in executors])):
+        return f"{advice}. {risks} To add tasks anyway: {command}"
+    return f"{advice}: {command}"
 
 
 def _full_machine(loads: Sequence[WorkerLoad]) -> str:

@@ -11,6 +11,14 @@ FindRefusal = Callable[[int | None, Mapping[str, int]], str]
 
 
 @dataclass(frozen=True, slots=True)
+class DivisionTerms:
+    """What `rebalance -p N` would do: the `gains` are new numbers of tasks, and the `risks` say why others keep one."""
+
+    gains: Mapping[str, int] = field(default_factory=dict)
+    risks: Mapping[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
 class SourceTerms:
     """The `source` with whose `tasks` a step can scale in order, once the `steps` have parallelism="source".
 
@@ -57,6 +65,7 @@ class Terms:
     find_refusal: FindRefusal | None = None
     replays_failed_rows: bool = False  # every spout does, without the user's code
     bolts_at_risk: frozenset[str] = frozenset()  # the rows that wait in them are lost if this local run ends
+    divide: Callable[[int], DivisionTerms] = lambda count: DivisionTerms()
 
     def of(self, component: str) -> ComponentTerms:
         return self.components.get(component) or ComponentTerms()

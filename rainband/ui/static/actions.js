@@ -35,11 +35,12 @@ export class Actions {
     this.asked = action;
     this.wanted = action === "loglevel" ? { level: "DEBUG", for_s: 600 } : {};
     this.failed = "";
+    this.division = null;
     this.draw();
   }
 
   dialog(now, plan) {
-    const { title, text, fields, danger, options = optionsOf } = QUESTIONS[this.asked](now, plan, this.wanted);
+    const { title, text, fields, danger, options = optionsOf } = QUESTIONS[this.asked](now, plan, this.wanted, this.division);
     return h("dialog", { ref: (element) => this.open(element), onclose: () => this.ask(null), "aria-label": title },
       h("form", { onsubmit: (event) => this.send(event), oninput: (event) => this.fill(event.currentTarget, now, plan) }, h("h2", null, title), h("p", null, text), fields,
         h("p", { class: "facts" }, "In a terminal: ", h("code", null, `rainband ${this.asked} ${now.name}${options(this.wanted)}`)),
@@ -56,6 +57,15 @@ export class Actions {
   fill(form, now, plan) {
     const given = new FormData(form);
     this.wanted = this.asked === "loglevel" ? { level: given.get("level"), for_s: 60 * given.get("minutes") } : changes(given, now, plan);
+    if (isDividing(this.wanted)) this.preview(this.wanted.parallelism);
+    this.draw();
+  }
+
+  /** Asks which tasks one number would give. The answer counts only if the form still has that number. */
+  async preview(parallelism) {
+    const division = await ask(`/api/topologies/${encodeURIComponent(this.name)}/division?parallelism=${parallelism}`).catch(() => null);
+    if (this.wanted.parallelism !== parallelism) return;
+    this.division = division;
     this.draw();
   }
 
@@ -71,8 +81,13 @@ export class Actions {
   }
 }
 
-const optionsOf = ({ workers, parallelism = {} }) =>
-  (workers ? ` -n ${workers}` : "") + Object.entries(parallelism).map(([name, executors]) => ` -e ${name}=${executors}`).join("");
+const isDividing = ({ parallelism }) => typeof parallelism === "number";
+
+function optionsOf(wanted) {
+  const { workers, parallelism = {} } = wanted;
+  if (isDividing(wanted)) return ` -p ${parallelism}`;
+  return (workers ? ` -n ${workers}` : "") + Object.entries(parallelism).map(([name, executors]) => ` -e ${name}=${executors}`).join("");
+}
 
 export const keepsState = (plan) => Object.values(plan?.components ?? {}).some((one) => one.stateful);
 
@@ -99,13 +114,26 @@ const QUESTIONS = {
       "It waits while rows move, which can take minutes on a backlog. If they stop moving, as when a sink is down, it gives up, and drops those that their source does not send again. To keep all rows without waiting, run ",
       h("code", null, `rainband kill ${name} --savepoint FILE`), "."),
   }),
-  rebalance: (now, plan, { workers }) => ({
-    title: `Rebalance ${now.name}`, text: forecast(now, workers ?? now.workers_wanted),
-    fields: [h("label", null, h("span", null, "Workers"), h("input", { name: "workers", type: "number", min: 1, max: 1000, value: now.workers_wanted })),
-      h("fieldset", null, h("legend", null, "Executors"), Object.values(now.components).map((one) =>
-        h("label", null, h("span", null, labelOf(now.labels, one.component)), h("input", { name: `of ${one.component}`, type: "number", min: 1, max: 10000, value: plan?.components[one.component]?.executors ?? "", title: `More than ${one.tasks} adds tasks, which restarts all workers` }))))],
+  rebalance: (now, plan, wanted, division) => ({
+    title: `Rebalance ${now.name}`,
+    text: isDividing(wanted) ? `Uses ${count(wanted.parallelism, "worker")}. If the number of tasks changes, all workers restart.` : forecast(now, wanted.workers ?? now.workers_wanted),
+    fields: [
+      h("label", null, h("span", null, "Parallelism", h("small", null, "Workers, and tasks wherever the results stay the same")),
+        h("input", { name: "parallelism", type: "number", min: 1, max: 1000 })),
+      h("div", { "aria-live": "polite" }, isDividing(wanted) && division && divisionTable(division)),
+      h("fieldset", { hidden: isDividing(wanted) }, h("legend", null, "Or set the workers, and each component's executors"),
+        h("label", null, h("span", null, "Workers"), h("input", { name: "workers", type: "number", min: 1, max: 1000, value: now.workers_wanted })),
+        Object.values(now.components).map((one) =>
+          h("label", null, h("span", null, labelOf(now.labels, one.component)), h("input", { name: `of ${one.component}`, type: "number", min: 1, max: 10000, value: plan?.components[one.component]?.executors ?? "", title: `More than ${one.tasks} adds tasks, which restarts all workers` }))))],
   }),
 };
+
+/** The tasks that one number gives the components, and why some keep theirs. */
+function divisionTable({ groups, warnings }) {
+  const row = ({ tasks, components, reason }) =>
+    h("tr", null, h("th", { scope: "row" }, count(tasks, "task")), h("td", null, components.join("; "), reason && h("small", null, reason)));
+  return [h("table", { class: "division" }, h("tbody", null, groups.map(row))), warnings.map((warning) => h("p", { class: "problem" }, warning))];
+}
 
 /** Estimates the load of the busiest of `workers` from the load of the tasks. A single task cannot be divided. */
 function forecast(now, workers) {
@@ -119,6 +147,7 @@ function forecast(now, workers) {
 
 /** The values in the form that differ from the current ones. */
 function changes(form, now, plan) {
+  if (form.get("parallelism")) return { parallelism: Number(form.get("parallelism")) };
   const parallelism = {};
   for (const [field, value] of form) {
     const name = field.startsWith("of ") && field.slice(3);
