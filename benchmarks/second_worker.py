@@ -22,18 +22,18 @@ USERS = 2_000
 
 
 class Shape(NamedTuple):
-    """How many `jobs` run at once, each on so many `workers`, with so many `tasks` of each source and step."""
+    """How many `jobs` run at once, each on so many `workers`, and with this `parallelism`, as `-p` sets it."""
 
     jobs: int
     workers: int
-    tasks: int
+    parallelism: int | None = None
 
 
 SHAPES = {
-    "one": Shape(jobs=1, workers=1, tasks=1),
-    "undivided": Shape(jobs=1, workers=2, tasks=1),
-    "divided": Shape(jobs=1, workers=2, tasks=2),
-    "separate": Shape(jobs=2, workers=1, tasks=1),
+    "one": Shape(jobs=1, workers=1),
+    "undivided": Shape(jobs=1, workers=2),
+    "divided": Shape(jobs=1, workers=2, parallelism=2),
+    "separate": Shape(jobs=2, workers=1),
 }
 
 
@@ -62,9 +62,9 @@ def measure_rate(cluster: Cluster, job: str, orders: Orders, shape: Shape) -> in
     with ExitStack() as stack:
         runs = []
         for database in databases:
-            arguments = [str(orders.folder), str(database), str(shape.tasks)]
+            arguments = [str(orders.folder), str(database)]
             topology = load_topology(TOPOLOGIES / "second_worker.py", job, arguments)
-            config = {"topology.workers": shape.workers}
+            config = {"topology.workers": shape.workers, "topology.parallelism": shape.parallelism}
             runs.append(cluster.client.submit(topology, name=database.parent.name, config=config, active=False))
             stack.callback(runs[-1].kill, wait_s=0)
         for running in runs:

@@ -1,4 +1,4 @@
-"""A stream and a query that total the orders in the folder `orders` by user, with `tasks` of each source and step."""
+"""A stream and a query that total the orders in the folder `orders` by user. Neither sets a parallelism."""
 
 from __future__ import annotations
 
@@ -20,20 +20,19 @@ def add_score(order: Any) -> dict[str, Any]:
     return {"user": order["user"], "cents": order["cents"], "score": score}
 
 
-def stream(orders: str, database: str, tasks: str) -> Topology:
-    builder = StreamBuilder("stream", parallelism=int(tasks))
-    rows = builder.source(FileSpout(orders, outputs=["id", "user", "cents"]), parallelism=int(tasks))
+def stream(orders: str, database: str) -> Topology:
+    builder = StreamBuilder("stream")
+    rows = builder.source(FileSpout(orders, outputs=["id", "user", "cents"]))
     totals = rows.map(add_score).key_by("user").sum("cents")
     totals.write(SqlSink("totals", url=f"sqlite:///{database}", key=["key"]))
     return builder.create_topology()
 
 
-def query(orders: str, database: str, tasks: str) -> Topology:
+def query(orders: str, database: str) -> Topology:
     """It is planned for input that never ends, so it keeps running totals."""
     script = f"""
-        SET parallelism = {tasks};
         CREATE TABLE orders (id BIGINT, "user" TEXT, cents BIGINT)
-            WITH (connector = 'file', path = '{orders}/*.jsonl', follow = true, parallelism = {tasks});
+            WITH (connector = 'file', path = '{orders}/*.jsonl', follow = true);
         CREATE TABLE totals (key TEXT PRIMARY KEY, value BIGINT)
             WITH (connector = 'sqlite', url = 'sqlite:///{database}');
         INSERT INTO totals SELECT "user", sum(cents) FROM orders GROUP BY "user"
