@@ -13,7 +13,7 @@ from rainband.sql.running.merging import Merge
 from rainband.sql.running.run import Run
 from rainband.topology.divisions import (
     DIVIDES,
-    DIVISIBLE,
+    FOLLOWED,
     MIXES,
     ORDERED,
     UNDECLARED,
@@ -21,7 +21,7 @@ from rainband.topology.divisions import (
     is_users,
 )
 from rainband.topology.outer_variables import find_changed_variable
-from rainband.topology.source_traits import describe_source
+from rainband.topology.source_traits import SourceTraits, describe_source
 
 
 def note_divisions(
@@ -36,16 +36,25 @@ def note_divisions(
     for declared in builder._components:
         component = declared.snapshot.original
         if declared.id in tables:
-            division = _choose_for_table(tables[declared.id], describe_source(component).division)
+            division = _choose_for_table(tables[declared.id], describe_source(component), has_undeclared_object)
         elif declared.id in names and isinstance(component, Run | StageBolt | Merge):
-            division = ORDERED if script.may_depend_on_arrival else DIVIDES
+            division = _choose_for_step(script, has_undeclared_object)
         else:
             continue
-        if has_undeclared_object and division in DIVISIBLE:  # any component may call it
-            division = UNDECLARED
         builder._note_row_order(declared.id, division=division, changed_variable=changed_variable)
 
 
-def _choose_for_table(table: Table, of_source: str) -> str:
-    """A key may recur in a later file, and the time of arrival depends on the order too."""
-    return ORDERED if of_source == MIXES and (table.replaces or table.has_arrival_time) else of_source
+def _choose_for_step(script: Script, has_undeclared_object: bool) -> str:
+    if has_undeclared_object:  # any component may call it
+        return UNDECLARED
+    return ORDERED if script.may_depend_on_arrival else DIVIDES
+
+
+def _choose_for_table(table: Table, source: SourceTraits, has_undeclared_object: bool) -> str:
+    """Return "" if the source decides, as it must for followed files, which a bounded run may divide."""
+    if has_undeclared_object and source.division in (DIVIDES, MIXES, FOLLOWED):
+        return UNDECLARED
+    # A key may recur in a later file, and the time of arrival depends on the order too.
+    if source.division in (MIXES, FOLLOWED) and (table.replaces or table.has_arrival_time):
+        return ORDERED
+    return ""

@@ -1,0 +1,112 @@
+"""A function that changes a variable outside itself gets a warning when `-p` divides its step."""
+
+import re
+from functools import partial
+from itertools import count
+from types import SimpleNamespace
+
+import pytest
+
+from rainband.sql import Query
+from rainband.streams import StreamBuilder
+from rainband.topology.outer_variables import find_changed_variable
+
+SEEN = set()
+COUNTS = {"rows": 0}
+NAMES = ["first"]
+NUMBERS = count()
+TALLY = SimpleNamespace(rows=0)
+RATES = {"EUR": 1.1}
+WORD = re.compile(r"\w+")
+total = 0
+
+
+def add_to_total(row):
+    global total
+    total += row
+
+
+def count_in_dict(row: int) -> int:
+    COUNTS["rows"] += 1
+    return row
+
+
+def count_in_object(row):
+    TALLY.rows += 1
+
+
+def remember_in_default(row, earlier=[0]):  # noqa: B006
+    earlier.append(row)
+
+
+def remember_in_argument(earlier, row):
+    earlier[0] = row
+
+
+def make_counter():
+    rows = 0
+
+    def count_row(row):
+        nonlocal rows
+        rows += 1
+
+    return count_row
+
+
+def call_helper(row):
+    return count_in_dict(row)
+
+
+@pytest.mark.parametrize(
+    ("function", "variable"),
+    [
+        (add_to_total, "total"),
+        (count_in_dict, "COUNTS"),
+        (count_in_object, "TALLY"),
+        (remember_in_default, "earlier"),
+        (partial(remember_in_argument, [0]), "earlier"),
+        (make_counter(), "rows"),
+        (call_helper, "COUNTS"),
+        (lambda row: row in SEEN, "SEEN"),
+        (lambda row: NAMES.append(row), "NAMES"),
+        (lambda rows: [next(NUMBERS) for _ in rows], "NUMBERS"),
+    ],
+)
+def test_a_changed_variable_is_found(function, variable):
+    assert find_changed_variable([function]) == variable
+
+
+def convert(row):
+    row["cents"] = RATES[row["currency"]] * row["cents"]
+    words = []
+    words.extend(WORD.findall(row["text"]))
+    names = NAMES.copy()
+    names.append(row)
+    return sum(len(word) for word in words)
+
+
+@pytest.mark.parametrize("function", [convert, str.upper, len, None, partial(round, ndigits=2)])
+def test_reading_outer_variables_and_changing_local_ones_is_fine(function):
+    assert find_changed_variable([function]) == ""
+
+
+def warn_of_step(settings, **options):
+    builder = StreamBuilder("shop", settings)
+    builder.source([1, 2]).map(count_in_dict, **options).print()
+    return [warning for warning in builder.create_topology().warnings if "variable" in warning]
+
+
+def test_only_a_step_that_one_number_divides_gets_the_warning(monkeypatch):
+    (warning,) = warn_of_step({"topology.parallelism": 2})
+    assert warning.startswith("'count_in_dict' seems to change the variable 'COUNTS', and each of its 2 tasks")
+    assert warn_of_step({}) == warn_of_step({"topology.parallelism": 2}, parallelism=1) == []
+    monkeypatch.setattr(count_in_dict, "divisible", True, raising=False)
+    assert warn_of_step({"topology.parallelism": 2}) == []
+
+
+@pytest.mark.slow
+def test_the_function_of_a_query_gets_it_once(tmp_path):
+    (tmp_path / "in.jsonl").write_text('{"n": 1}\n')
+    script = f"SET topology.parallelism = 2; SELECT n, sum(count_in_dict(n)) FROM '{tmp_path}/in*.jsonl' GROUP BY n"
+    (warning,) = Query(script, functions=[count_in_dict]).topology().warnings
+    assert "'COUNTS'" in warning
