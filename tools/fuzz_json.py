@@ -14,6 +14,7 @@ import sys
 import tempfile
 import time
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from random import Random
 
@@ -31,15 +32,17 @@ def scan(kind: str, records: list[bytes]) -> scanning.Scanned:
     """Scan the records as messages, each of which has its own memory, and check that lines give the same."""
     scanner = kit.get_decoder(kind).scanner
     lines = JoinedLines(b"\n".join([*records, b""]))
-    scanned = scanner.scan([records], allows_other_keys=True, others_max=len(records))
-    assert scanner.scan([lines], allows_other_keys=True, others_max=len(records)) == scanned
+    scan_parts = partial(scanner.scan, allows_other_keys=True, others_max=len(records), spellings=kit.SPELLINGS)
+    scanned = scan_parts([records])
+    assert scan_parts([lines]) == scanned
     assert len(scanned.table) + len(scanned.others) == len(records)
     return scanned
 
 
 def check_damaged_records(random: Random, kind: str) -> None:
     """Whatever the scanner takes must be JSON, and Python must make the same rows of it."""
-    originals = [kit.join_members(random, kit.draw_members(random, kind)) for _ in range(10)]
+    all_members = [kit.respell_keys(random, kit.draw_members(random, kind)) for _ in range(10)]
+    originals = [kit.join_members(random, members) for members in all_members]
     records = []
     for record in random.choices(originals, k=1000):
         for _ in range(random.randint(1, 3)):
@@ -49,9 +52,10 @@ def check_damaged_records(random: Random, kind: str) -> None:
     scanned = scan(kind, records)
     taken = [records[index] for index in sorted(set(range(len(records))).difference(scanned.others))]
     objects = [json.loads(record.decode()) for record in taken]
-    # Other spellings of a key are not the scanner's concern.
+    # The spellings that it has not been given are not the scanner's concern.
     decoder = kit.get_decoder(kind)
-    if not any(Fields(decoder.schema.names).places_in(list(set().union(*objects) - {"id", "the_value"}))):
+    known_keys = {*decoder.schema.names, *kit.SPELLINGS}
+    if not any(Fields(decoder.schema.names).places_in(list(set().union(*objects) - known_keys))):
         table, errors = decoder.of_rows(kit.make_block(decoder, taken).decode())
         assert not errors, errors
         assert kit.describe_rows(table) == kit.describe_rows(scanned.table), taken
@@ -63,6 +67,9 @@ def check_extremes() -> None:
     nested = [b'{"id":1,"deep":' + opening * 1_000_000 for opening in (b"[", b'{"a":')]
     scanned = scan("VARCHAR", [*[json.dumps(record).encode() for record in plain], *nested])
     assert scanned.table["the_value"].to_pylist() == [record.get("the_value") for record in plain]
+    maps = [dict.fromkeys(map(str, range(size)), "") for size in (2000, 100_000, 0, 2000)]
+    scanned = scan("MAP(VARCHAR, VARCHAR)", [json.dumps({"the_value": entries}).encode() for entries in maps])
+    assert scanned.others == [1]
 
 
 def check_wrong_buffers(random: Random) -> None:

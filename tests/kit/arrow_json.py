@@ -16,6 +16,7 @@ import pyarrow as pa
 
 from rainband.formats import Decoder, Fields, JoinedLines, Json
 from rainband.formats.arrow_json import scanning, writing
+from rainband.formats.converting import list_time_units
 from rainband.formats.json_writing import json_lines
 from rainband.sources import Block
 from rainband.sql.connectors import model_of
@@ -31,7 +32,8 @@ CHARACTERS = (
 )
 ODD_NUMBERS = """-0 -0.0 -0e0 00 01 1. .5 +1 - 1e 1e+ 1.0 1e2 1E-2 1e400 1e-400 1e99 3.5e38 NaN -Infinity 128 -129 65536
     9223372036854775808 -9223372036854775809 18446744073709551616 0.005 1.500 999999999999 "1" "-0" "1.234" "01" "1e1"
-    0.000000000000000000000000000001 1767225600 1767225600000000000"""
+    0.000000000000000000000000000001 1767225600 1767225600000 1767225600000000000 20260304 260304 2932896
+    10000000000 "+1" "1.0" "18446744073709551616" 99999999999999999999"""
 ODD_TIMES = """0000-06-01 0000-06-01T00:00:00 0000-12-31T23:30:00-01:00 0001-01-01T00:00:00+01:00 2025-02-29 2100-02-29
     2025-04-31 2025-00-01 2025-01-00 2025-01-01 2025-01-01T24:00:00 2025-01-01T00:60:00 2025-01-01T00:00:60
     2025-01-01T00:00 2025-01-01T00:00:00. 2025-01-01T00:00:00.9999999999 2025-01-01t00:00:00.0000009z
@@ -79,16 +81,21 @@ def spell_text(random):
     return json.dumps(draw_text(random), ensure_ascii=random.random() < 0.5)
 
 
+def integer_of(minimum, maximum):
+    return lambda random: random.choice(["%d", "%d", '"%d"']) % draw_integer(random, minimum, maximum)
+
+
 def spell_double(random):
     digits = random.getrandbits(random.randint(1, 70))
     places = random.randrange(4)
     near_tie = (2**53 + 2 * random.getrandbits(52) + 1) * 5**places + random.randint(-1, 1)
     forms = [repr(random.uniform(-1000, 1000)), digits, f"0.00{digits}", f"-{digits}E{random.randint(-30, 9):+}"]
+    forms += [repr(random.random() * 10.0 ** random.randint(-30, 45)), f"0e{random.randint(-30, 30)}"]
     return str(random.choice([*forms, f"{near_tie}e-{places}"]))
 
 
 def spell_decimal(random):
-    text = f"{draw_integer(random, -999_999, 999_999)}{random.choice(['', '.5', '.25', '.001'])}"
+    text = f"{draw_integer(random, -999_999, 999_999)}{random.choice(['', '.5', '.25', '.001', '.2500000', '.0000'])}"
     return random.choice([text, f'"{text}"'])
 
 
@@ -106,10 +113,28 @@ def draw_date(random):
     return date.fromordinal(random.choice([1, date.max.toordinal(), *[random.randint(1, date.max.toordinal())] * 8]))
 
 
+def spell_date(random):
+    return f'"{draw_date(random)}"'
+
+
 def spell_timestamp(random):
     moment = datetime.combine(draw_date(random), datetime.min.time()) + timedelta(seconds=random.randrange(86_400))
     fraction = f".{random.randrange(10**9):09}"[: random.choice([0, 0, 2, 4, 7, 8, 10])]
     return f'"{moment.isoformat(random.choice("T "))}{fraction}{random.choice(["", "Z", "+05:30", "-23:59"])}"'
+
+
+def spell_time(random):
+    """A timestamp as text, or as seconds since 1970 with any number of decimals."""
+    seconds = draw_integer(random, -(10**10) + 2, 10**10 - 2)
+    fraction = f".{random.randrange(10**12):012}"[: random.randint(2, 13)]
+    tie = f".{random.randrange(10**6):06}5"
+    return random.choice([spell_timestamp(random), f"{seconds}{random.choice(['', fraction, tie, '.9999996'])}"])
+
+
+def spell_nanoseconds(random):
+    moment = datetime(1970, 1, 1) + timedelta(seconds=draw_integer(random, -(2**33), 2**33))
+    fraction = f".{random.randrange(10**9):09}"[: random.choice([0, 4, 7, 8, 10, 10])]
+    return f'"{moment.isoformat(random.choice("T "))}{fraction}{random.choice(["", "Z", "+05:30"])}"'
 
 
 def spell_any(random):
@@ -118,6 +143,15 @@ def spell_any(random):
 
 def list_of(spell):
     return lambda random: f"[{', '.join([spell_value(random, spell) for _ in range(random.randrange(3))])}]"
+
+
+def map_of(spell):
+    def spell_map(random):
+        keys = {draw_text(random) for _ in range(random.choice([0, 1, 2, 3, 12]))}
+        texts = [json.dumps(key, ensure_ascii=random.random() < 0.5) for key in sorted(keys)]
+        return "{" + ", ".join([f"{text} : {spell_value(random, spell)}" for text in texts]) + "}"
+
+    return spell_map
 
 
 def struct_of(**spellers):
@@ -134,10 +168,10 @@ def spell_value(random, spell):
 
 SPELLERS = {  # of plain values
     "BOOLEAN": lambda random: random.choice(["true", "false"]),
-    "TINYINT": lambda random: str(draw_integer(random, -128, 127)),
-    "USMALLINT": lambda random: str(draw_integer(random, 0, 65_535)),
-    "BIGINT": lambda random: str(draw_integer(random, -(2**63), 2**63 - 1)),
-    "UBIGINT": lambda random: str(draw_integer(random, 0, 2**63 - 1)),
+    "TINYINT": integer_of(-128, 127),
+    "USMALLINT": integer_of(0, 65_535),
+    "BIGINT": integer_of(-(2**63), 2**63 - 1),
+    "UBIGINT": integer_of(0, 2**64 - 1),
     "HUGEINT": lambda random: str(draw_integer(random, -(10**18), 10**19 - 1)),
     "FLOAT": lambda random: repr(round(random.uniform(-1000, 1000), random.randrange(9))),
     "DOUBLE": spell_double,
@@ -146,21 +180,38 @@ SPELLERS = {  # of plain values
     **{f"DECIMAL(38,{scale})": wide_decimal_of(scale) for scale in (0, 9, 20, 38)},
     "VARCHAR": spell_text,
     "UUID": lambda random: random.choice([str.lower, str.upper])(f'"{UUID(int=random.getrandbits(128))}"'),
-    "DATE": lambda random: f'"{draw_date(random)}"',
-    "TIMESTAMP": spell_timestamp,
-    "TIMESTAMP WITH TIME ZONE": spell_timestamp,
+    "DATE": spell_date,
+    "TIMESTAMP": spell_time,
+    "TIMESTAMP WITH TIME ZONE": spell_time,
     "DOUBLE[][]": list_of(list_of(spell_double)),
     "STRUCT(seen TIMESTAMP, tags VARCHAR[], cost DECIMAL(9,3))[]": list_of(
-        struct_of(seen=spell_timestamp, tags=list_of(spell_text), cost=spell_decimal, unread=spell_double)
+        struct_of(seen=spell_time, tags=list_of(spell_text), cost=spell_decimal, unread=spell_double)
     ),
+    "STRUCT(seen DATE, cost DECIMAL(38,20))[]": list_of(struct_of(seen=spell_date, cost=wide_decimal_of(20))),
+    "MAP(VARCHAR, VARCHAR)": map_of(spell_text),
+    "MAP(VARCHAR, UBIGINT[])": map_of(list_of(integer_of(0, 2**64 - 1))),
+    "MAP(VARCHAR, MAP(VARCHAR, TIMESTAMP))[]": list_of(map_of(map_of(spell_time))),
 }
+ALL_SPELLERS = {  # also of the types that the scanner does not read
+    **SPELLERS,
+    "STRUCT(seen DATE)[]": list_of(struct_of(seen=lambda random: str(random.randrange(-719_162, 100_000)))),
+    "TIMESTAMP_NS": spell_nanoseconds,
+    "STRUCT(seen TIMESTAMP_NS)[]": list_of(struct_of(seen=spell_nanoseconds)),
+}
+SPELLINGS = {"ID": "id", "theValue": "the_value", "The Value": "the_value"}
 
 
 def draw_members(random, kind):
     """Return the keys and the plain values of a record, for a table whose column `the_value` is of this `kind`."""
-    members = [("id", str(random.randrange(1000))), ("the_value", spell_value(random, SPELLERS[kind]))]
+    members = [("id", str(random.randrange(1000))), ("the_value", spell_value(random, ALL_SPELLERS[kind]))]
     members += [(f"unread{random.getrandbits(9)}", spell_any(random))] * random.randrange(2)
     return random.sample(members, len(members))
+
+
+def respell_keys(random, members):
+    """Return the members with other spellings of most columns."""
+    spellings = {column: [key for key in SPELLINGS if SPELLINGS[key] == column] for column in SPELLINGS.values()}
+    return [(random.choice([key, *spellings.get(key, []) * 4]), value) for key, value in members]
 
 
 def join_members(random, members):
@@ -176,7 +227,8 @@ def draw_odd_record(random, kind):
         [
             *[(key, odd_value)] * 4,
             (key, random.choice(["[[%s]]", '[{"seen":%s}]', '[{"cost":%s}]', '[{"unread":%s}]']) % odd_value),
-            (random.choice([key.upper(), members[0][0], f"\\u00{ord(key[0]):x}{key[1:]}"]), value),
+            (key, random.choice(['{"a":%s}', '{"a":[%s]}', '[{"a":{"b":%s}}]', '{"a":null,"\\u0061":%s}']) % odd_value),
+            (random.choice([key.upper(), members[0][0], *SPELLINGS, "_id", f"\\u00{ord(key[0]):x}{key[1:]}"]), value),
             ("deep", "[" * 40 + "]" * 40),
         ]
     )
@@ -195,8 +247,13 @@ def damage(random, record):
     return record[:start] + random.choice(ODD_BYTES) + record[start + random.choice([0, 1, 2, len(record)]) :]
 
 
-def make_decoder(columns, **options):
-    return TableDecoder(Table("events", columns, "file", is_exact=True, **options), list(columns))
+def make_source(columns, times=None):
+    return Decoder(Fields(of=model_of(columns, is_exact=True)), Json(times=times))
+
+
+def make_decoder(columns, times=None, **options):
+    table = Table("events", columns, "file", is_exact=True, **options)
+    return TableDecoder(table, list(columns), time_units=list_time_units(make_source(columns, times).converters))
 
 
 @cache
@@ -204,10 +261,10 @@ def get_decoder(kind):
     return make_decoder({"id": "BIGINT", "the_value": kind})
 
 
-def make_block(decoder, records, as_lines=True):
+def make_block(decoder, records, as_lines=True, times=None):
     """Return a block like that of a file, or else like that of a message queue."""
     columns = dict(zip(decoder.schema.names, map(str, decoder.maker.kinds), strict=True))
-    source = Decoder(Fields(of=model_of(columns, is_exact=True)), Json())
+    source = make_source(columns, times)
     if as_lines:
         return Block(JoinedLines(b"\n".join([*records, b""])), source.decode, str, layout=Json())
     return Block(records, lambda _: source.decode(records), str, layout=Json())
@@ -243,7 +300,12 @@ def check_decoding(decoder, blocks):
 def check_random_records(random, kind):
     """Check a batch of plain records with a few odd ones."""
     decoder = get_decoder(kind)
-    records = [join_members(random, draw_members(random, kind)) for _ in range(12)]
+    all_members = [draw_members(random, kind) for _ in range(12)]
+    if random.random() < 0.3:
+        all_members = [respell_keys(random, members) for members in all_members]
+    records = [join_members(random, members) for members in all_members]
+    if random.random() < 0.3:
+        records.insert(random.randrange(len(records) + 1), b'{"id": 7, "the_va')
     for _ in range(random.randrange(4)):
         records.insert(random.randrange(len(records) + 1), draw_odd_record(random, kind))
     as_lines = random.random() < 0.5

@@ -23,6 +23,7 @@ enum {
 static const int64_t MICROS_PER_SECOND = 1000000;
 static const int64_t MICROS_PER_MINUTE = INT64_C(60000000);
 static const int64_t MICROS_PER_DAY = INT64_C(86400000000);
+static const double EPOCH_SECONDS_MAX = 1e10; /* the year 2286. Only Python decides what a larger number means */
 
 static inline bool is_leap_year(int year) {
     return year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
@@ -120,6 +121,23 @@ static inline Cursor read_offset(Cursor at, int64_t *micros) {
     if (is_negative) {
         *micros = -*micros;
     }
+    return at;
+}
+
+/* Read a number of ticks since 1970. Python converts it to seconds in a double, and rounds those in the same way. */
+static inline Cursor read_epoch_time(Cursor at, int ticks_per_second, int64_t *micros) {
+    Number number;
+    double ticks;
+    at = read_number(at, &number);
+    if (at == NULL || !convert_to_double(&number, &ticks)) {
+        return NULL;
+    }
+    double seconds = ticks / ticks_per_second;
+    if (fabs(seconds) >= EPOCH_SECONDS_MAX) {
+        return NULL;
+    }
+    int64_t whole = (int64_t)seconds;
+    *micros = whole * MICROS_PER_SECOND + (int64_t)rint((seconds - (double)whole) * (double)MICROS_PER_SECOND);
     return at;
 }
 

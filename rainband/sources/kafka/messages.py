@@ -12,6 +12,7 @@ from rainband import EventTime
 from rainband.formats import Json
 from rainband.formats.fields import Decoded, attempt
 from rainband.formats.items import splitter_of
+from rainband.formats.kinds import is_plain_json
 from rainband.messaging.remainders import mark_outdated
 from rainband.models import with_remainder
 from rainband.sources.contract import Block, SourceContext
@@ -56,7 +57,7 @@ class Messages:
         if not all(values) and (tombstones := values.count(None)):  # comparing bytes with None is slow
             self.context.task.counter("tombstones").inc(tombstones)
         times: list[float | None] = []
-        is_plain = self.context.decoder.format == PLAIN_JSON and not (self.spout or self.metadata or self.tombstones)
+        is_plain = is_plain_json(self.context.decoder.format) and not (self.spout or self.metadata or self.tombstones)
         whole = Block(
             values,
             partial(self._rows, messages, times),

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rainband.connections.kinesis import THROTTLED, KinesisError
 from rainband.formats import Json
+from rainband.formats.kinds import is_plain_json
 from rainband.sources.contract import Block, Reader
 from rainband.sources.items import limit_messages
 from rainband.sources.kinesis.aggregates import MARK, Packed, unpacked
@@ -76,7 +77,7 @@ class ShardReader(Reader):
             return ()
         data = [record.data for record in records]
         block = self.source.block(records, data, lambda record: f"{record.shard} record {record.sequence}")
-        if self.source.context.decoder.format == Json() and not self.source.metadata and all(data):
+        if is_plain_json(self.source.context.decoder.format) and not self.source.metadata and all(data):
             block.layout = Json()
         return block
 

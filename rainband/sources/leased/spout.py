@@ -16,6 +16,7 @@ from rainband.connections.addresses import checked_count
 from rainband.durations import Seconds, in_seconds
 from rainband.formats import Format, Json
 from rainband.formats.fields import Decoded
+from rainband.formats.kinds import is_plain_json
 from rainband.sources.contract import Block, Reader, Source, SourceContext
 from rainband.sources.items import ItemBlock, limit_messages
 from rainband.sources.leased.consumer import Consumer
@@ -227,7 +228,7 @@ class LeasedReader(Reader):
         block = self.source.block([leases[index].message for index in owners], records, _describe)
         if isinstance(block, ItemBlock):
             owners = [owners[run.message] for run in block.runs for _ in run.values]
-        elif self.source.context.decoder.format == Json() and not self.source.metadata and all(records):
+        elif is_plain_json(self.source.context.decoder.format) and not self.source.metadata and all(records):
             block.layout = Json()
         block.ids = partial(_name_rows, leases, owners, first)
         return block

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from rainband import UsageError, Wakeup
 from rainband.connections.nats import CLOSE_S, NatsConnection
 from rainband.formats import Json
+from rainband.formats.kinds import is_plain_json
 from rainband.sources.contract import Block, Reader
 from rainband.sources.items import limit_messages
 from rainband.sources.nats.subjects import covers, find_resume_point
@@ -96,7 +97,7 @@ class NatsReader(Reader):
             return ()
         records = [delivery.message.data for delivery in taken]
         block = self.source.block(taken, records, lambda delivery: f"{self.stream} message {delivery.sequence}")
-        if self.source.context.decoder.format == Json() and not self.source.metadata and all(records):
+        if is_plain_json(self.source.context.decoder.format) and not self.source.metadata and all(records):
             block.layout = Json()
         return block
 

@@ -31,7 +31,11 @@ def test_unread_fields_take_little_memory_and_hide_no_spelling(kind):
         before = usual_pool.total_bytes_allocated()
         assert decoder._at_once([block_of(rows)])["coupon"].null_count == 1000
         assert usual_pool.total_bytes_allocated() - before < 1_000_000
-    assert decoder._at_once([block_of([*rows, {"id": 0, "Coupon": "x"}])]) is None
+    table = decoder._at_once([block_of([*rows, {"id": 0, "Coupon": "x"}])])
+    if decoder.text_scanner.plan is None:
+        assert table is None
+    else:
+        assert table["coupon"][-1].as_py() == "x"
 
 
 def test_only_top_level_keys_are_listed():

@@ -1,7 +1,7 @@
 """A JSON record gives the same row, dead letter and notice, whichever decoder its neighbours cause to be used."""
 
 import json
-from datetime import datetime
+from datetime import date, datetime
 from decimal import Decimal
 from random import Random
 from uuid import UUID
@@ -9,6 +9,7 @@ from uuid import UUID
 import pytest
 
 from kit.arrow_json import (
+    ALL_SPELLERS,
     SPELLERS,
     check_decoding,
     check_random_records,
@@ -18,17 +19,19 @@ from kit.arrow_json import (
     make_block,
     make_decoder,
 )
-from rainband import LocalCluster
-from rainband.formats import Csv
+from rainband import EventTime, LocalCluster
+from rainband.formats import Csv, Decoder, Fields, Json
 from rainband.formats.arrow_json import scanning
-from rainband.formats.converting import Converter
+from rainband.formats.converting import Converter, list_time_units
 from rainband.sources import Block
 from rainband.sql import Query
+from rainband.sql.connectors import model_of
 
 needs_scanner = pytest.mark.skipif(scanning.scan_records is None, reason="the scanner is not compiled")
 PLAIN = b'{"id":1}'
 NEIGHBOURS = {"plain": [PLAIN] * 8, "one bad": [PLAIN] * 7 + [b"{"], "mostly bad": [PLAIN] + [b"{"] * 7}
 ZERO_UUID = "00000000-0000-0000-0000-000000000000"
+LONG_AMOUNT = "1234.567890123456789012"
 REFUSED = object()
 
 
@@ -49,7 +52,7 @@ def decoder_for(request, monkeypatch):
 
 @pytest.mark.slow
 def test_random_records_are_decoded_as_in_python(decoder_for):
-    for kind in SPELLERS:
+    for kind in ALL_SPELLERS:
         decoder_for(kind)
         random = Random(kind)
         for _ in range(40):
@@ -86,7 +89,7 @@ def test_the_scanner_lists_the_other_records_and_the_unread_keys():
     assert scanned.others == [1, 2, 3, 5]
     assert scanned.list_unread_keys() == ["é"]
     assert scanner.scan([records], allows_other_keys=False, others_max=5).others == [0, 1, 2, 3, 5]
-    assert scanner.scan([records], allows_other_keys=True, others_max=3) is None
+    assert scanner.scan([records], allows_other_keys=True, others_max=3).table is None
 
 
 @pytest.mark.parametrize(
@@ -98,6 +101,23 @@ def test_the_scanner_lists_the_other_records_and_the_unread_keys():
         ("DATE", '"0000-05-01"', REFUSED),
         ("STRUCT(seen TIMESTAMP)", '{"seen":"0000-05-01T10:00:00"}', REFUSED),
         ("STRUCT(seen TIMESTAMP)", '{"seen":1777629600000000000}', REFUSED),
+        ("STRUCT(due DATE)", '{"due":20260304}', REFUSED),
+        ("DATE[]", "[260304]", REFUSED),
+        ("DATE[]", "[20516, 2932896, -1]", [date(2026, 3, 4), date.max, date(1969, 12, 31)]),
+        ("DATE[]", "[-719163]", REFUSED),
+        ("DATE", "20516", REFUSED),
+        ("DATE[]", '["2026-03-04"]', [date(2026, 3, 4)]),
+        ("DATE[]", '["0000-03-04"]', REFUSED),
+        ("STRUCT(sum DECIMAL(38,18))", f'{{"sum":{LONG_AMOUNT}}}', {"sum": Decimal(LONG_AMOUNT)}),
+        ("DECIMAL(38,18)[]", f"[{LONG_AMOUNT}]", [Decimal(LONG_AMOUNT)]),
+        ("MAP(VARCHAR, DECIMAL(38,18))", f'{{"a":{LONG_AMOUNT}}}', [("a", Decimal(LONG_AMOUNT))]),
+        ("MAP(VARCHAR, BIGINT)", '{"a":1,"b":2,"\\u0061":3}', [("a", 3), ("b", 2)]),
+        ("TIMESTAMP", "1777629600.1234567", datetime(2026, 5, 1, 10, 0, 0, 123457)),
+        ("TIMESTAMP", "1777629600000", REFUSED),
+        ("BIGINT", '"-17"', -17),
+        ("BIGINT", '"17', REFUSED),
+        ("UBIGINT", str(2**64), REFUSED),
+        ("DECIMAL(12,2)", "12.2500", Decimal("12.25")),
         ("DOUBLE", "-0", 0.0),
         ("DOUBLE", "-0.0", -0.0),
         ("DOUBLE[]", "[-0]", [0.0]),
@@ -120,6 +140,95 @@ def test_a_record_does_not_depend_on_its_neighbours(decoder_for, kind, text, exp
         if expected is not REFUSED:
             value = table["the_value"][0].as_py()
             assert repr(UUID(value) if kind == "UUID" else value) == repr(expected)
+
+
+@pytest.mark.parametrize("other_kind", ["BIGINT", "JSON"])
+@pytest.mark.parametrize(("kind", "form"), [("TIMESTAMP_NS", '"%s"'), ("TIMESTAMP_NS[]", '["%s"]')])
+@pytest.mark.parametrize(
+    ("text", "nanoseconds"),
+    [("1970-01-01T00:00:01.123456189Z", 1_123_456_189), ("1970-01-01 00:59:59.9999999+01:00", -100)],
+)
+def test_nanoseconds_do_not_depend_on_neighbours(other_kind, kind, form, text, nanoseconds):
+    decoder = make_decoder({"id": other_kind, "seen": kind})
+    for neighbours in NEIGHBOURS.values():
+        table, _ = decoder.decode([make_block(decoder, [f'{{"id":2,"seen":{form % text}}}'.encode(), *neighbours])])
+        seen = table["seen"][0]
+        assert (seen[0] if kind.endswith("]") else seen).value == nanoseconds
+
+
+def decode_by_scanner(decoder, records, times=None):
+    """Return the rows, after checking that they are those of Python, and that the scanner alone has read them."""
+    blocks = [make_block(decoder, [json.dumps(record).encode() for record in records], times=times)]
+    check_decoding(decoder, blocks)
+    scanned = decoder._scan(blocks)
+    assert scanned.others == []
+    return scanned.table.to_pylist()
+
+
+@needs_scanner
+@pytest.mark.parametrize(
+    "records",
+    [
+        [{"orderId": 1, "note": "a"}, {"orderId": 2}],
+        [{"orderId": 1, "Note": "a"}, {"Order ID": 2}],
+        [{"order_id": 1, "note": "a"}, {"ORDER_ID": 2}],
+        [{"order_id": 1, "note": "a", "_order_id": 8}, {"order_id": 2, "_order_id": 9}],
+    ],
+)
+def test_the_scanner_learns_how_keys_are_spelled(records):
+    rows = decode_by_scanner(make_decoder({"order_id": "BIGINT", "note": "VARCHAR"}), records)
+    assert rows == [{"order_id": 1, "note": "a"}, {"order_id": 2, "note": None}]
+
+
+@pytest.mark.parametrize(
+    ("record", "order_id"), [('{"orderId":1,"order_id":2}', 2), ('{"orderId":1,"OrderID":2,"note":"a"}', None)]
+)
+def test_python_chooses_between_two_keys_for_one_column(record, order_id):
+    decoder = make_decoder({"order_id": "BIGINT", "note": "VARCHAR"})
+    usual = [b'{"orderId":7,"note":"a"}'] * 8
+    decoder.decode([make_block(decoder, usual)])
+    table, _ = decoder.decode([make_block(decoder, [record.encode(), *usual])])
+    assert table["order_id"].to_pylist() == [order_id, *[7] * 8]
+
+
+def test_a_key_that_spells_two_columns_fills_both():
+    decoder = make_decoder({"user_id": "BIGINT", "userid": "BIGINT"})
+    table, _ = decoder.decode([make_block(decoder, [b'{"userId":7}'] * 8)])
+    assert table.to_pylist() == [{"user_id": 7, "userid": 7}] * 8
+
+
+@needs_scanner
+def test_a_spelling_that_is_no_longer_needed_is_forgotten():
+    decoder = make_decoder({"id": "BIGINT"})
+    decode_by_scanner(decoder, [{"_id": 1}] * 8)
+    assert decode_by_scanner(decoder, [{"_id": 1, "id": 2}] * 8) == [{"id": 2}] * 8
+
+
+@needs_scanner
+def test_only_a_column_of_its_own_has_the_unit_of_the_format():
+    decoder = make_decoder({"seen": "TIMESTAMP", "earlier": "TIMESTAMP[]"}, times="ms")
+    rows = decode_by_scanner(decoder, [{"seen": 1777629600123, "earlier": [1777629600]}], times="ms")
+    assert rows == [{"seen": datetime(2026, 5, 1, 10, 0, 0, 123000), "earlier": [datetime(2026, 5, 1, 10)]}]
+    random = Random(0)
+    milliseconds = [random.randrange(-(10**13), 10**13) + random.choice([0, random.random()]) for _ in range(500)]
+    decode_by_scanner(decoder, [{"seen": number} for number in milliseconds], times="ms")
+
+
+def test_a_time_with_a_format_has_no_unit():
+    fields = Fields(of=model_of({"id": "BIGINT", "day": "TIMESTAMP", "seen": "TIMESTAMP"}))
+    source = Decoder(fields, Json(times="ms"), EventTime("day", format="%Y%m%d"))
+    assert list_time_units(source.converters) == {"seen": "ms"}
+
+
+@needs_scanner
+def test_the_scanner_leaves_only_maps_with_repeated_keys_or_thousands_of_them():
+    entries = ",".join([f'"key {number}":{number}' for number in range(1000)])
+    huge = json.dumps(dict.fromkeys(range(5000), 1))
+    maps = [f"{{{entries}}}", f'{{{entries},"key 500":0}}', f"{{{entries}}}", huge, '{"":1,"":2}', "{}", '{"":1}']
+    records = [f'{{"the_value":{text}}}'.encode() for text in maps]
+    decoder = get_decoder("MAP(VARCHAR, BIGINT)")
+    assert decoder.scanner.scan([records], allows_other_keys=True, others_max=7).others == [1, 3, 4]
+    check_decoding(decoder, [make_block(decoder, [*records, *[PLAIN] * 8])])
 
 
 @needs_scanner
