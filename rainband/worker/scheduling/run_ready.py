@@ -84,6 +84,7 @@ def run_each(
         current_task[0] = runner.task
         run_queue.turn_at = at
         at = runner.take_turn(at)
+        run_queue.turn_ended_at = at
         if runner.idle:
             runner.ready = False
         elif runner.gate.blocked > 0:

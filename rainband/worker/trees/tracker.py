@@ -179,7 +179,8 @@ class TreeTracker:
     def close_tree(self, spout: SpoutTask, tree: Tree, done: bool, reason: int) -> None:
         # A tree may fail and be completed in the same pass. Only the first verdict finds it here.
         if spout.emitter.pending.remove(tree.root) is not None:
-            spout.settle(tree, done, reason, self.run_queue.now)
+            # The pass began before the bolts of this worker ran, and their time is part of the latency.
+            spout.settle(tree, done, reason, max(self.run_queue.now, self.run_queue.turn_ended_at))
 
     def fail_tree(self, tree: Tree) -> None:
         if tree.own:

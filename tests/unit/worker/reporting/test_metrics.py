@@ -6,7 +6,7 @@ import pytest
 
 from kit.bench import Bench
 from kit.parts import Numbers, Pass, Sink
-from rainband import Bolt, DirectStream, Spout, State, StatefulBolt, TopologyContext, Tuple
+from rainband import Bolt, DirectStream, LocalCluster, Spout, State, StatefulBolt, TopologyContext, Tuple
 from rainband.metrics.histogram import bucket_of
 from rainband.records.heartbeats import TaskCount
 from rainband.topology.builder import TopologyBuilder
@@ -177,3 +177,25 @@ def test_who_waits_for_whom_and_for_how_long() -> None:
     assert max(count.blocked_s for count in beat.tasks if count.component == "numbers") > 0.9
     bench.alive[bench.slots[1]] = still
     bench.run_drained()
+
+
+class Slow(Bolt):
+    """Each call takes 40 ms of virtual time."""
+
+    outputs = ("n",)
+    clock = None
+
+    def execute(self, tup: Tuple) -> None:
+        Slow.clock.advance(0.04)
+        self.emit(tup.values)
+
+
+def test_latency_on_one_worker_includes_the_calls_of_all_bolts(monkeypatch) -> None:
+    builder = TopologyBuilder("slow")
+    builder.set_spout("numbers", Numbers(1))
+    builder.set_bolt("first", Slow()).shuffle_grouping("numbers")
+    builder.set_bolt("second", Slow()).shuffle_grouping("first")
+    with LocalCluster(virtual_clock=True) as cluster:
+        monkeypatch.setattr(Slow, "clock", cluster.clock)
+        now = cluster.submit(builder.create_topology()).wait_drained(30)
+    assert now.complete_s == pytest.approx(0.08, abs=0.005)
