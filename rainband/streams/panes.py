@@ -17,11 +17,14 @@ from math import inf, nextafter
 from operator import itemgetter
 from typing import Any, Final
 
+from mypy_extensions import i64
+
 from rainband import ListEditor, Operator, Scope, Tuple, UsageError
 from rainband.state.disorder import MISSED_WINDOWS
 from rainband.streams.combining import as_element, is_partial, partial_in, partial_tuple
 from rainband.streams.elements import Windowed
 from rainband.streams.links import Chain
+from rainband.streams.open_windows import OpenWindows
 from rainband.windows import Aligned, before, describe
 
 TIME_MAX: Final = 1e11  # a calendar may fail beyond it, which must be a letter of the element
@@ -83,6 +86,7 @@ class PaneOperator(Operator):
     """A key has a list of pairs (start of a pane, partial result), in order of time."""
 
     kept: ListEditor
+    open_windows: OpenWindows
 
     def __init__(self, bolt: Any) -> None:
         super().__init__(bolt)
@@ -91,6 +95,7 @@ class PaneOperator(Operator):
         self.arriving = Panes(bolt.window)
         self.closing = Panes(bolt.window)
         self.following = Panes(bolt.window)
+        self.panes_added: i64 = 0
         self.start = 0.0
         self.is_in_window = True
         self.repeats_window = False  # a user's `spans` gives the window that is ending as the next one
@@ -101,11 +106,13 @@ class PaneOperator(Operator):
         return {"window": describe(self.bolt.window), "aggregate": self.aggregate.name}
 
     def keys_and_windows(self, rows: Mapping[str, int], timers: int) -> tuple[int, int]:
-        return timers, timers
+        """Each key has one timer, however many windows it has."""
+        return timers, self.open_windows.count(timers, self.scope.clock, int(self.panes_added))
 
     def open(self, scope: Scope) -> None:
         super().open(scope)
         self.kept = scope.list_editor("panes")
+        self.open_windows = OpenWindows(self.bolt.window, self.kept)
         self.bolt.receive_partial = self.receive_partial
 
     def receive(self, tup: Tuple) -> None:
@@ -155,6 +162,7 @@ class PaneOperator(Operator):
             self.kept.replace(position - 1, position, [(start, self.aggregate.merge(kept[position - 1][1], partial))])
         else:
             self.kept.replace(position, position, [(start, partial)])
+            self.panes_added += 1
             self.scope.set_timer_before(panes.closes_at, CLOSE)
         if self.interval_s is not None:
             self.note_changed(start)

@@ -155,6 +155,10 @@ class Sliding(Aligned):
         first, last = self._first_open(time), _steps(time, self.every_s, self.offset_s)
         return max(self._span(last)[0], self._span(first - 1)[1]), min(self._span(last + 1)[0], self._span(first)[1])
 
+    def _count_between(self, first: float, last: float) -> int:
+        """Return how many windows end after the time `first`, and start by the time `last`."""
+        return max(0, int(_steps(last, self.every_s, self.offset_s) - self._first_open(first)) + 1)
+
     def _last_starting_by(self, time: float) -> Span:
         return self._span(_steps(time, self.every_s, self.offset_s))
 

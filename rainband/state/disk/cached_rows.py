@@ -5,12 +5,14 @@ from __future__ import annotations
 import math
 from collections import deque
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from functools import partial
 from itertools import compress, repeat
 from typing import Any, Final
 
 from mypy_extensions import i64
 
+from rainband.errors import StoreError
 from rainband.state.disk.read_ahead import NextRows, ReadAhead
 from rainband.state.disk.sizes import memory_of
 from rainband.state.disk.stored import RowIds, StoredTable, decode_row, text_of
@@ -19,6 +21,7 @@ from rainband.state.tables import SavedPart
 
 ROW_BYTES: Final = 160  # a Row, and its entries in the dict and the lists
 PAGE_ROWS: Final = 256
+SAMPLE_ROWS: Final = 100
 PAGE_BYTES: Final = 1 << 20
 AVERAGED_SAMPLES: Final = 128
 NEAR_END: Final = 1024  # a deque is slow to reach in its middle
@@ -41,6 +44,7 @@ class CachedRows(Rows):
         self.ids = ids
         self.ahead = ReadAhead(stored, ids, next_rows)
         self.has_all = True  # as long as the state fits, nothing is read from disk
+        self.has_sample = False
         self.stored_mark: i64 = 0
         self.storing: list[Row] = []  # confirmed, and on their way to the database
         self.storing_mark: i64 = 0
@@ -99,6 +103,15 @@ class CachedRows(Rows):
             row = self.add_clean(saved[0])
             self.part.adopt(row, saved)
         return row
+
+    def load_sample(self) -> None:
+        """For reports: load the first rows of the database if the cache has hardly any, as after a restart."""
+        if self.has_all or self.has_sample or len(self.by_key) >= min(self.size, SAMPLE_ROWS):
+            return
+        self.has_sample = True
+        with suppress(StoreError):  # the worker ends by itself if its database is damaged, and must still report
+            for _, _, data in self.stored.page_from(0, SAMPLE_ROWS):
+                self.adopt(self.decode(data))
 
     def add_clean(self, key: object) -> Row:
         row = self.by_key[key] = Row(key, self.stored_mark)
