@@ -78,9 +78,12 @@ class Bundles:
     def take_more_rows(self) -> int:
         """How many more elements than tuples were emitted since the last time."""
         total = 0
+        repeated = self.stage.find_repeated_streams()
         for edge in self.stage.edges:
             output = self.ops[edge.output]
-            total, output.more_rows = total + output.more_rows, 0
+            if edge.stream not in repeated:
+                total += output.more_rows
+            output.more_rows = 0
         return total
 
     def take_finalizers(self) -> list[Callable[[], object]]:

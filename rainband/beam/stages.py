@@ -126,6 +126,16 @@ class Stage:
         """The collection of its only main input."""
         return next(iter(self.inputs.values()))
 
+    def find_repeated_streams(self) -> dict[str, str]:
+        """Return the streams that give a collection to its further readers, each with the stream of the first."""
+        first_streams: dict[str, str] = {}
+        repeated = {}
+        for edge in self.edges:
+            first = first_streams.setdefault(edge.collection, edge.stream)
+            if first != edge.stream:
+                repeated[edge.stream] = first
+        return repeated
+
 
 @dataclass(frozen=True)
 class KeyClass:

@@ -181,7 +181,7 @@ def counts_of(beat: WorkerHeartbeat) -> dict[str, Counts]:
         counts.letters_replayed += task.letters_replayed
         counts.gaps += to_row_count(task.counters.get("gaps", 0))  # see `SourceContext.report_gap`
         counts.backlog += task.queued + to_row_count(task.gauges.get(LAG, 0.0))
-        counts.worked_off += task.emitted if LAG in task.gauges else task.executed
+        counts.worked_off += task.emitted + task.dead_letters if LAG in task.gauges else task.executed
         counts.tasks += 1
         counts.blocked_s += task.blocked_s
     return found

@@ -131,6 +131,10 @@ def topology_metrics(view: ClusterView, name: str, window: str) -> Document:
     for one in _users(_in_window(view, now, window)):
         streams = [stream for stream in now.streams if stream.component == one.component]
         outputs = [({"stream_id": stream.stream}, stream.emitted) for stream in streams]
+        # Storm counts a row on each stream that carries it, and `emitted` counts it once.
+        emitted_in_all = now.components[one.component].emitted
+        on_streams = max(emitted_in_all, sum(stream.emitted for stream in streams))
+        emitted = on_streams * one.emitted // max(1, emitted_in_all)
         transfers = [({"stream_id": stream.stream}, stream.transferred) for stream in streams]
         edges = [edge for edge in now.edges if edge.target == one.component]
         inputs = [({"component_id": edge.source, "stream_id": edge.stream}, edge.tuples) for edge in edges]
@@ -139,7 +143,7 @@ def topology_metrics(view: ClusterView, name: str, window: str) -> Document:
         of_bolt = {"executed": _divided(one.executed, inputs), "process_ms_avg": latency, "executed_ms_avg": latency}
         found[f"{one.kind}s"].append({
             "id": one.component,
-            "emitted": _divided(one.emitted, outputs),
+            "emitted": _divided(emitted, outputs),
             "transferred": _divided(one.transferred, transfers),
             "acked": _divided(one.acked, settled),
             "failed": _divided(one.failed, settled),

@@ -69,7 +69,7 @@ def shortfalls(plan: Plan, first: Statistics, last: Statistics) -> dict[str, flo
     for name in sorted(last.components, key=lambda name: -plan.components[name].level):
         before, now = first.components[name], last.components[name]
         if now.kind == "spout":
-            done = now.emitted - before.emitted
+            done = now.emitted - before.emitted + now.dead_letters - before.dead_letters
             wanted = float(done)
             if now.lag is not None and before.lag is not None:
                 wanted += now.lag - before.lag + now.lag * seconds / CATCH_UP_S

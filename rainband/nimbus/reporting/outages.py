@@ -52,7 +52,7 @@ def find_reported(workers: Iterable[NewestHeartbeat]) -> dict[str, str]:
     reasons = {}
     for heard in workers:
         for task in heard.recent.tasks():
-            if task.outage or (task.raising and not task.emitted):
+            if task.outage or (task.raising and not task.emitted and not task.dead_letters):
                 reasons[task.component] = task.outage or RAISING
     return reasons
 
