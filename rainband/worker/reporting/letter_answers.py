@@ -18,6 +18,7 @@ from rainband.topology.plan import Plan
 from rainband.topology.streams import DEAD_LETTERS, LATE
 from rainband.topology.tuples import Tuple
 from rainband.worker.letters.kept import KeptLetter, decode_letter
+from rainband.worker.letters.letter import Letter
 from rainband.worker.reporting.letter_groups import LetterGroups
 from rainband.worker.reporting.mask import MASKED, Mask
 from rainband.worker.reporting.state_answers import SLICE_MAX_S, SLICE_S
@@ -162,15 +163,21 @@ def mask_reason(kept: KeptLetter, plan: Plan, mask: Mask) -> str:
         letter = kept.opened(plan)
     except Exception:  # users' classes may raise anything. Without its values, hide whatever it quotes
         return mask.text(kept.reason)
+    letter.is_whole = kept.is_whole
+    return mask_letter_reason(letter, kept.component, plan, mask)
+
+
+def mask_letter_reason(letter: Letter, component: str, plan: Plan, mask: Mask) -> str:
+    """Return the reason for which `component` has given up a letter, without its masked values."""
     if letter.timer is not None:
-        key_fields = plan.components[kept.component].key_fields if kept.component in plan.components else ()
+        key_fields = plan.components[component].key_fields if component in plan.components else ()
         key = dict(zip(key_fields, letter.values, strict=False))
-        return mask.text(kept.reason, is_own=False, state=[key, letter.state])
+        return mask.text(letter.reason, is_own=False, state=[key, letter.state])
     # A source, a query or a spout that gives up a bolt's row may quote values that are not among those of the letter.
-    is_raised = bool(EXCEPTION.match(kept.reason)) and not kept.origin and kept.is_whole
-    is_own = kept.late_by_s is None and not is_raised
-    place = f"{kept.origin}: " if kept.reason.startswith(f"{kept.origin}: ") else ""
-    return place + mask.text(kept.reason.removeprefix(place), letter.as_tuple(0), is_own)
+    is_raised = bool(EXCEPTION.match(letter.reason)) and not letter.origin and letter.is_whole
+    is_own = letter.late_by_s is None and not is_raised
+    place = f"{letter.origin}: " if letter.reason.startswith(f"{letter.origin}: ") else ""
+    return place + mask.text(letter.reason.removeprefix(place), letter.as_tuple(0), is_own)
 
 
 def shown(kept: KeptLetter, task: int, plan: Plan, mask: Mask) -> StoredLetter:

@@ -14,7 +14,7 @@ from rainband.metrics.trends import Lately, Trend
 from rainband.records.health import Finding, Verdict, see
 from rainband.records.placement import TopologyStatus
 from rainband.records.statistics import Cause, ComponentStatistics, Diagnosis, Statistics
-from rainband.sources import IterableSpout
+from rainband.sources import FileSpout, IterableSpout
 
 
 class Discard(Sink):
@@ -175,3 +175,34 @@ def test_no_dead_letters_are_counted_while_a_worker_loads_its_store():
 def test_the_spouts_are_not_called_paused_while_a_rebalance_copies_state(is_copying):
     now = Statistics("job", status=TopologyStatus.REBALANCING, is_copying=is_copying)
     assert ("are paused" in diagnose(now).text) is not is_copying
+
+
+class Charge(Bolt):
+    """Fails the row 2 once, or always."""
+
+    def __init__(self, failures):
+        self.failures = failures
+
+    def execute(self, tup):
+        if tup["n"] == 2 and self.failures:
+            self.failures -= 1
+            raise RuntimeError("the gateway was busy")
+
+
+@pytest.mark.parametrize("workers", [1, 2])
+@pytest.mark.parametrize(
+    ("first_line", "failures", "quoted"),
+    [("broken", 1, "rows.jsonl line 1: "), ('{"n": 0}', 100, "'charge' task 1: RuntimeError: the gateway")],
+)
+def test_dead_letters_are_explained_by_their_own_reason(tmp_path, first_line, failures, quoted, workers):
+    path = tmp_path / "rows.jsonl"
+    path.write_text(f'{first_line}\n{{"n": 1}}\n{{"n": 2}}\n{{"n": 3}}\n')
+    builder = TopologyBuilder("job", config={"topology.workers": workers})
+    builder.set_spout("rows", FileSpout(path, outputs=["n"], follow=True))
+    builder.set_bolt("charge", Charge(failures)).shuffle_grouping("rows")
+    with LocalCluster(virtual_clock=True, raise_errors=False) as cluster:
+        running = cluster.submit(builder.create_topology())
+        running.wait_until(lambda now: now.dead_letters and now.errors > 1 and now.acked == 3, 120)
+        cure = wait_for_cure(running, "dead_letters")
+    assert quoted in cure
+    assert ("gateway" in cure) == ("gateway" in quoted)

@@ -68,9 +68,10 @@ def in_source(folder):
 def test_a_masked_value_is_in_no_reason_or_group(build, tmp_path):
     with LocalCluster(virtual_clock=True) as cluster:
         running = cluster.submit(build(tmp_path).create_topology())
-        running.wait_until(lambda now: now.dead_letters, 120)
+        now = running.wait_until(lambda now: now.dead_letters, 120)
         stored = running.dead_letters(by_error=True)
     (group,) = stored.groups
-    for text in (stored.letters[0].error, group.pattern, group.examples[0].error):
+    (reason,) = [component.dead_letter_reason for component in now.components.values() if component.dead_letters]
+    for text in (stored.letters[0].error, group.pattern, group.examples[0].error, reason):
         assert CARD not in text
         assert "***" in text
