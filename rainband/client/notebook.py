@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 INTERVAL_S = 1.0
 CELL_CHARACTERS = 200
-RATES = ("component", "in per s", "out per s", "in", "out", "queued", "dead letters")
+RATES = ("component", "in per s", "out per s", "in", "out", "queued")
 
 
 def is_in_kernel() -> bool:
@@ -86,14 +86,20 @@ class LiveView:
 
 
 def summary_of(statistics: Statistics) -> str:
+    """Return the HTML with a topology's verdict and the counts of its components."""
     health = statistics.health
     state = "drained" if statistics.drained else health.verdict.value
     findings = "".join([f"<br>{escape(finding.text)}" for finding in health.findings[:3]])
     rates = []
     for name, one in statistics.components.items():
         numbers = [one.executed_per_s, one.emitted_per_s, one.executed, one.emitted, one.queued, one.dead_letters]
-        rates += [] if name.startswith("__") else [[name, *[f"{round(number, 1):,}" for number in numbers]]]
-    return f"<p><b>{escape(statistics.name)}</b>: {state}{findings}</p>{table(RATES, rates)}"
+        cells = [f"{round(number, 1):,}" for number in numbers]
+        if one.kind == "spout":  # what it executes are calls, most of which may be empty polls
+            cells[0] = "-"
+            cells[2] = "-"
+        rates += [] if name.startswith("__") else [[name, *cells]]
+    columns = (*RATES, "dead letters (all versions)" if statistics.spans_versions else "dead letters")
+    return f"<p><b>{escape(statistics.name)}</b>: {state}{findings}</p>{table(columns, rates)}"
 
 
 def table(names: Sequence[str], rows: Iterable[Sequence[object]]) -> str:

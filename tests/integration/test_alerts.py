@@ -88,12 +88,38 @@ def test_each_panel_has_a_value_when_prometheus_scrapes_once_a_minute(tmp_path):
     queries = [target["expr"].replace("$topology", "shop") for panel in panels for target in panel["targets"]]
     names = {name for query in queries for name in re.findall(r"rainband_\w+", query)}
     has_value = {"eval_time": "10m30s", "exp_samples": [{"labels": "{}", "value": 1}]}
+    series = [name + SHOP for name in names]
+    series.append("rainband_component_executed_total" + of_component("bolt"))  # `spout_info` marks the other as a spout
     test = {
         "interval": "1m",
-        "input_series": [{"series": name + SHOP, "values": "0+600x20"} for name in names],
+        "input_series": [{"series": name, "values": "0+600x20"} for name in series],
         "promql_expr_test": [{"expr": f"count({query})", **has_value} for query in queries],
     }
     check_with_promtool([test], tmp_path)
+
+
+def test_the_rate_of_tuples_leaves_out_the_polls_of_spouts(tmp_path):
+    panels = json.loads((MONITORING / "grafana.json").read_text())["panels"]
+    (targets,) = [panel["targets"] for panel in panels if panel["title"] == "Tuples per second"]
+    query = " or ".join(f"({target['expr']})" for target in targets).replace("$topology", "shop")
+    series = {
+        "rainband_spout_info" + of_component("spout"): "1x20",
+        "rainband_component_executed_total" + of_component("spout"): "0+60000x20",
+        "rainband_component_emitted_total" + of_component("spout"): "0+120x20",
+        "rainband_component_executed_total" + of_component("bolt"): "0+120x20",
+        "rainband_component_emitted_total" + of_component("bolt"): "0+60x20",
+    }
+    rates = [{"labels": of_component(name), "value": 2} for name in ("spout", "bolt")]
+    test = {
+        "interval": "1m",
+        "input_series": [{"series": name, "values": values} for name, values in series.items()],
+        "promql_expr_test": [{"expr": query, "eval_time": "10m", "exp_samples": rates}],
+    }
+    check_with_promtool([test], tmp_path)
+
+
+def of_component(name):
+    return SHOP.replace("}", f',component="{name}"}}')
 
 
 def check_with_promtool(tests, tmp_path):

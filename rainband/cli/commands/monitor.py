@@ -105,6 +105,7 @@ class Screen:
         wrong = [(finding.verdict, finding.kind, finding.component) for finding in now.health.findings]
         slow = [name for name, one in now.components.items() if one.slow_state]
         words = now.status, now.workers_running, culprit, wrong, slow, bool(now.standstill), now.scaling, *now.silent
+        words += (monitor_text.has_earlier_totals(now),)
         parts = []
         if self.verbose or words != self.shown:
             parts.append(("\n" if self.shown is not None else "") + monitor_text.headline(now, self.width) + "\n")

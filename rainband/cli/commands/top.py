@@ -38,7 +38,7 @@ def top_command(name: str | None, client: Client) -> None:
     running = client.topology(name or only_topology(client))
     screen = TopScreen()
     for point in running.history(HISTORY_S):
-        screen.rates.append(point.acked / (point.seconds or 1.0))
+        screen.rates.append((point.acked + point.untracked) / (point.seconds or 1.0))
         screen.latencies.append(point.latency.p99_s)
     with keys_at_once(), Live(console=console, screen=True, auto_refresh=False) as live:
         while True:

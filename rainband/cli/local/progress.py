@@ -53,7 +53,8 @@ def with_bar(statistics: Statistics, text: str) -> str:
     """`text` behind a bar, if the sources say how many rows wait. It is full only once the topology is drained."""
     if statistics.lag is None:
         return text
-    share = (statistics.emitted - statistics.pending) / max(1, statistics.emitted + statistics.lag)
+    emitted = statistics.emitted + statistics.untracked
+    share = (emitted - statistics.pending) / max(1, emitted + statistics.lag)
     if not statistics.drained:
         share = min(share, 0.99)
     return f"[{'#' * int(share * WIDTH):-<{WIDTH}}] {int(share * 100):3}%  {text}"

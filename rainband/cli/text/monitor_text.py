@@ -26,6 +26,7 @@ WIDEST_NAME = 24
 TEXTS = ("component", "worker", "state", "hot key", "waits for", "sink", "delivery")
 STANDS_S = 2.0  # a clock that has not moved for longer stands still
 DAY_S = 86400.0
+ALL_VERSIONS = "DEAD and LATE cover all versions. The other totals cover only this one."
 FIRST_DATE = 1e8  # event times below are no dates, but numbers of a test
 
 
@@ -37,7 +38,14 @@ def headline(now: Statistics, width: int) -> str:
     silent = [f"{name} silent for {seconds:.0f} s" for name, seconds in now.silent.items()]
     first = [f"{now.name} {status_text(now)}", workers, f"up {format_duration(now.uptime_s)}", *silent]
     texts = [f"{', '.join(first)}: {now.health.verdict}", *explanations(now)]
+    if has_earlier_totals(now):
+        texts.append(ALL_VERSIONS)
     return "\n".join([line for text in texts for line in textwrap.wrap(one_line(text), width, break_long_words=False)])
+
+
+def has_earlier_totals(now: Statistics) -> bool:
+    """Whether it has dead letters or late rows that may be those of an earlier version."""
+    return now.spans_versions and bool(now.dead_letters or now.late)
 
 
 def explanations(now: Statistics) -> list[str]:
@@ -75,7 +83,7 @@ def summary(now: Statistics, width: int) -> tuple[str, str]:
     """The header and the line of the numbers that matter most. Lag, retries and late rows only if there are any."""
     acked, pending = name_counts(now)
     cells = {
-        "emitted/s": number(now.emitted_per_s),
+        "emitted/s": number(now.emitted_per_s + now.untracked_per_s),
         f"{acked}/s": number(now.acked_per_s),
         "p50": latency(now.latency.p50_s),
         "p99": latency(now.latency.p99_s),
@@ -114,7 +122,7 @@ def past(
         seconds = point.seconds or 1.0
         rows.append((
             _day_and_time(point.at),
-            number(point.emitted / seconds),
+            number((point.emitted + point.untracked) / seconds),
             number(point.acked / seconds),
             latency(point.latency.p50_s),
             latency(point.latency.p99_s),

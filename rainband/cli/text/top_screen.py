@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from rich.text import Text
 
-from rainband.cli.text.monitor_text import in_order, latency, name_counts, number
+from rainband.cli.text.monitor_text import has_earlier_totals, in_order, latency, name_counts, number
 from rainband.cli.text.output import escape_controls, format_duration, one_line
 from rainband.metrics.diagnosis import percent
 
@@ -34,9 +34,9 @@ class TopScreen:
 
     def draw(self, now: Statistics, width: int, height: int) -> Text:
         """The whole screen. If some components do not fit, the last line says how many."""
-        self.rates.append(now.acked_per_s)
+        self.rates.append(now.acked_per_s + now.untracked_per_s)
         self.latencies.append(now.latency.p99_s)
-        lines = [*headline(now, width), Text(), *self._charts(now, width), ledger(now), Text()]
+        lines = [*headline(now, width), Text(), *self._charts(now, width), *ledger(now, width), Text()]
         rows = components(now)
         room = max(height - len(lines) - 1, 1)
         if len(rows) > room + 1:
@@ -48,9 +48,12 @@ class TopScreen:
         wide = max(min(width - 60, 60), 8)
         acked, pending = name_counts(now)
         waiting = f"{number(now.pending)} {pending}" + (f", {number(now.lag)} lag" if now.lag is not None else "")
-        rates, latencies = f"{number(now.acked_per_s)}/s", f"{latency(now.latency.p99_s)}"
+        rates, latencies = f"{number(self.rates[-1])}/s", f"{latency(now.latency.p99_s)}"
+        title = "rows acked" if acked == "acked" else acked
+        if now.untracked:
+            title = "throughput"
         charts = [
-            ("rows acked   " if acked == "acked" else f"{acked} ", rates, self.rates, waiting),
+            (f"{title:13}", rates, self.rates, waiting),
             ("latency, p99 ", latencies, self.latencies, f"p50 {latency(now.latency.p50_s)}"),
         ]
         return [
@@ -74,19 +77,26 @@ def headline(now: Statistics, width: int) -> list[Text]:
     return lines + [Text(line, "bold") for line in textwrap.wrap(plain(now.standstill), width)]
 
 
-def ledger(now: Statistics) -> Text:
-    """Where all rows are. The first number is the sum of the next four."""
+def ledger(now: Statistics, width: int) -> list[Text]:
+    """Where all rows are, on one line if they fit."""
     acked, pending = name_counts(now)
     if pending == "pending":
         pending = "in flight"
-    return Text.assemble(
-        f"{now.emitted:,} emitted = {now.acked:,} {acked} + {now.pending:,} {pending} + ",
+    emitted = Text.assemble(
+        f"{now.emitted + now.untracked:,} emitted = {now.acked:,} {acked} + {now.pending:,} {pending} + ",
         (f"{now.failed:,} failed", BAD if now.failed else ""),
         " + ",
         (f"{now.lost:,} lost", BAD if now.lost else ""),
-        f"   {now.replayed:,} replayed, {now.dead_letters:,} dead-lettered",
+        f" + {now.untracked:,} untracked" if now.untracked else "",
+    )
+    others = Text.assemble(
+        f"{now.replayed:,} replayed",
+        "; in all versions: " if has_earlier_totals(now) else ", ",
+        f"{now.dead_letters:,} dead-lettered",
         (f", {now.late:,} late" if now.late else "", BAD),
     )
+    line = Text.assemble(emitted, "   ", others)
+    return [line] if len(line) <= width else [emitted, others]
 
 
 def components(now: Statistics) -> list[Text]:

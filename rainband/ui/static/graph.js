@@ -4,7 +4,6 @@ import { h } from "./dom.js";
 import { byName, count, latency, number, rate, share, totals } from "./format.js";
 import { verdictOf } from "./health.js";
 import { shapeOf } from "./shape.js";
-import { totalOut } from "./steps.js";
 import { ackTerms, isFinished, labelOf } from "./words.js";
 
 const NAME = { letters: 14, line: 16, padding: 26, size: 13 }; // a name of this length may need a second line
@@ -196,7 +195,7 @@ function node(now, name, tasks, shape, chosen, href, errs) {
   const spout = one.kind === "spout";
   const pace = isFinished(now) ? "finished" : rate(spout ? one.emitted_per_s : one.executed_per_s);
   const flow = one.what ? one.flow?.text ?? "–" : pace;
-  const soFar = one.what ? one.flow?.totals ?? "" : totals(spout ? null : one.executed, one.delivery ? null : totalOut(now, name));
+  const soFar = one.what ? one.flow?.totals ?? "" : totals(spout ? null : one.executed, one.delivery ? null : one.emitted);
   const isStill = ["static", "lookup"].includes(one.what);
   const pending = tasks.reduce((sum, task) => sum + task.pending, 0);
   const waiting = spout ? `${number(pending)} ${ackTerms(now).pending}` : `${number(one.queued)} queued`;

@@ -34,16 +34,9 @@ const edgesBetween = (edges, step, reader) =>
 function rowsOut(now, step, steps) {
   const readers = steps.filter((reader) => reader.inputs.includes(step.name));
   const edges = readers.map((reader) => edgesBetween(now.edges, step, reader)).find((found) => found.length);
-  return edges ? edges.reduce((sum, edge) => sum + edge.tuples, 0) : null;
-}
-
-/** The rows that a component has passed on. A bolt's `emitted` also counts what it has put on its streams for dead letters and late rows. */
-export function totalOut(now, name) {
-  const { kind, emitted, dead_letters: deadLetters, late } = now.components[name];
-  if (kind === "spout") return emitted;
-  // Not every dead letter or late row is emitted as a tuple of its own, so what a subscriber has received is the lower limit.
-  const received = now.edges.filter((edge) => edge.source === name && !["dead_letters", "late"].includes(edge.stream)).map((edge) => edge.tuples ?? 0);
-  return Math.min(emitted, Math.max(0, emitted - deadLetters - late, ...received));
+  if (!edges) return null;
+  // An edge counts tuples, which may each carry a table of rows.
+  return [...new Set(edges.map((edge) => edge.source))].reduce((sum, name) => sum + (now.components[name]?.emitted ?? 0), 0);
 }
 
 const UNREPORTED = { tuples: 0, tuples_per_s: 0, blocked: 0, queued: {} };

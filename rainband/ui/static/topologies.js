@@ -3,7 +3,7 @@
 import { h } from "./dom.js";
 import { duration, latency, number, rate } from "./format.js";
 import { poll } from "./live.js";
-import { ackTerms, linkOf, problem, status, verdict, words } from "./words.js";
+import { ackTerms, linkOf, ofAllVersions, problem, status, verdict, words } from "./words.js";
 
 export class TopologiesPage {
   constructor(_, draw) {
@@ -36,7 +36,7 @@ function row(one) {
   const worst = one.health?.findings[0];
   const terms = ackTerms(one);
   const facts = [["emitted", number(one.emitted + one.untracked)], [terms.acked, number(one.acked)], [terms.rate, rate(one.acked_per_s + one.untracked_per_s)], ["p99", latency(one.latency.p99_s)], [terms.pending, number(one.pending)], ["failed", number(one.failed)], ["errors", number(one.errors)],
-    ["dead letters", number(one.dead_letters)], ["late", number(one.late)], ["workers", `${one.workers_running} of ${one.workers}`], ["uptime", duration(one.uptime_s)]];
+    [ofAllVersions(one, "dead letters"), number(one.dead_letters)], [ofAllVersions(one, "late"), number(one.late)], ["workers", `${one.workers_running} of ${one.workers}`], ["uptime", duration(one.uptime_s)]];
   return h("li", { key: one.topology_id },
     h("h2", null, h("a", { href: linkOf(one.name) }, one.name), one.health && verdict(one.health), status(one)),
     h("p", null, one.unreadable || (worst ? words(worst.text, null, null, one.labels) : words(one.diagnosis.text, one.diagnosis, null, one.labels))),

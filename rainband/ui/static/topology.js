@@ -13,10 +13,10 @@ import { lettersOf, sentences, verdictOf } from "./health.js";
 import { ask, poll, queuedIn, Stream } from "./live.js";
 import { Profile } from "./profile.js";
 import { checkpoints, timeAndState } from "./state.js";
-import { asSteps, SHARED, totalOut, without, withPlannedEdges, withTables } from "./steps.js";
+import { asSteps, SHARED, without, withPlannedEdges, withTables } from "./steps.js";
 import { Tap } from "./tap.js";
 import { Trace } from "./trace.js";
-import { ackTerms, bar, delayStart, labelOf, latencyTitle, linkOf, problem, status, table, tabs, verdict } from "./words.js";
+import { ackTerms, bar, delayStart, labelOf, latencyTitle, linkOf, ofAllVersions, problem, status, table, tabs, verdict } from "./words.js";
 import { Zoom } from "./zoom.js";
 
 const LIVE_S = 600;
@@ -180,10 +180,10 @@ export class TopologyPage {
       const spout = one.kind === "spout";
       return { key: name, kind: verdictOf(now, name) ?? (name === now.diagnosis.component ? "blamed" : ""), cells: [
         h("a", { href: this.link(name), title: name }, labelOf(now.labels, name)), number(one.tasks), spout ? "–" : rate(one.executed_per_s), rate(one.emitted_per_s),
-        spout ? "–" : number(one.executed), number(totalOut(now, name)),
+        spout ? "–" : number(one.executed), number(one.emitted),
         latency(one.latency.p50_s), latency(one.latency.p99_s), spout ? "–" : number(one.queued), bar(busiest(now, name), "busy"), bar(one.blocked, "blocked"), number(one.errors), number(one.dead_letters), number(one.late)] };
     });
-    return table("Components", ["Component", ">Tasks", ">Rate in", ">Rate out", ">Total in", ">Total out", ">p50", ">p99", ">Queued", "Busiest task", "Blocked", ">Errors", ">Dead letters", ">Late"], rows);
+    return table("Components", ["Component", ">Tasks", ">Rate in", ">Rate out", ">Total in", ">Total out", ">p50", ">p99", ">Queued", "Busiest task", "Blocked", ">Errors", ofAllVersions(now, ">Dead letters"), ofAllVersions(now, ">Late")], rows);
   }
 }
 
@@ -209,14 +209,15 @@ function ledger(now) {
   const kept = (value, name, late) => (value ? entry(value, link(name, late), "bad") : entry(value, name));
   // Workers of an earlier release do not report what they store, which gives NaN.
   const stored = Object.values(now.components).reduce((sum, component) => sum + (component.stored_dead_letters ?? NaN), 0);
+  const label = ofAllVersions(now, "dead letters");
   const deadLetters = stored < now.dead_letters
-    ? [entry(now.dead_letters, link("dead letters", false)), kept(stored, "still stored", false)]
-    : kept(now.dead_letters, "dead letters", false);
+    ? [entry(now.dead_letters, link(label, false)), kept(stored, "still stored", false)]
+    : kept(now.dead_letters, label, false);
   return h("div", { class: "ledger" },
     h("dl", { class: "sum" }, entry(now.emitted + now.untracked, "emitted"), entry(now.acked, ackTerms(now).acked), entry(now.pending, ackTerms(now).pending),
       entry(now.failed, "failed"), entry(now.lost, "lost", now.lost ? "bad" : ""), now.untracked > 0 && entry(now.untracked, "untracked")),
-    h("dl", null, entry(queuedIn(now), "queued at bolts"), entry(now.replayed, "replayed"), deadLetters, kept(now.late, "late", true),
-      now.evicted > 0 && entry(now.evicted, "evicted", "bad")));
+    h("dl", null, entry(queuedIn(now), "queued at bolts"), entry(now.replayed, "replayed"), deadLetters, kept(now.late, ofAllVersions(now, "late"), true),
+      now.evicted > 0 && entry(now.evicted, ofAllVersions(now, "evicted"), "bad")));
 }
 
 function probe({ paths }, labels) {

@@ -27,6 +27,10 @@ const ACK_TERMS = {
 
 /** The labels of the spouts' counts. With state, a row is usually acked by a checkpoint, while its tuples may still be queued. */
 export const ackTerms = (topology) => ACK_TERMS[topology.acked_when || (topology.checkpoints ? "saved" : "processed")];
+
+/** The label of a total that continues over deploys. It says so once there is an earlier version. */
+export const ofAllVersions = (topology, label) => (topology.spans_versions ? `${label} (all versions)` : label);
+
 export const latencyTitle = (now) => (now.checkpoints ? "Processing latency" : "Latency, emit to ack");
 
 /** From when a sink's delay is measured. The time before a window fires is not part of it. */

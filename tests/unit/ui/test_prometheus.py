@@ -141,3 +141,10 @@ def test_a_latency_that_was_not_measured_is_not_exported() -> None:
     assert not [line for line in lines if "p50" in line]
     assert [line.split()[-1] for line in lines if "latency_p99" in line] == ["0.005", "0.005"]
     assert [line.split()[-1] for line in lines if "latency_seconds_count" in line] == ["2", "2"]
+
+
+def test_untracked_rows_and_spouts_are_exposed() -> None:
+    components = {name: ComponentStatistics(name, kind=name) for name in ("spout", "bolt")}
+    found = samples(exposition(CLUSTER, [Statistics("t", emitted=3, untracked=5, components=components)], 0))
+    assert (found['topology_emitted_total{topology="t"}'], found['topology_untracked_total{topology="t"}']) == (3, 5)
+    assert [name for name in found if name.startswith("spout_")] == ['spout_info{topology="t",component="spout"}']

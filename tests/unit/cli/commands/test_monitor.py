@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from rainband.cli.commands.monitor import Screen
-from rainband.cli.text.monitor_text import in_order, latency, number, past
+from rainband.cli.text.monitor_text import in_order, latency, number, past, summary
 from rainband.clock import VirtualClock
 from rainband.records.heartbeats import EventClock, StateSize, WorkerHeartbeat, WorkerState
 from rainband.records.history import HistoryPoint
@@ -179,3 +179,10 @@ def test_the_past_has_a_line_for_each_point() -> None:
     header, first, _ = past(points).splitlines()
     assert header.split() == "UNTIL EMITTED/S ACKED/S P50 P99 PENDING FAILED DEAD LATE LOST ERRORS".split()
     assert first.split()[2:] == "100 100 310 ms 2.4 s 0 0 0 0 0 0".split()
+
+
+def test_untracked_rows_count_as_emitted() -> None:
+    _, numbers = summary(Statistics("t", emitted_per_s=10.0, untracked_per_s=20.0), 100)
+    assert numbers.split()[0] == "30"
+    _, line = past([HistoryPoint(0.0, 10.0, emitted=100, untracked=200)]).splitlines()
+    assert line.split()[2] == "30"

@@ -57,3 +57,14 @@ def test_a_low_terminal_says_how_many_components_it_hides() -> None:
 def test_sparklines_show_the_newest_values() -> None:
     assert sparkline([9.0, 0.0, 4.0, 8.0], 3) == "▁▅█"
     assert sparkline([], 3) == ""
+
+
+def test_untracked_rows_are_in_the_rate_and_the_sum() -> None:
+    screen = TopScreen().draw(replace(NOW, untracked=30, untracked_per_s=5.0), 120, 40).plain
+    assert "throughput         15/s" in screen
+    assert "150 emitted = 100 acked + 17 in flight + 2 failed + 1 lost + 30 untracked" in screen
+
+
+def test_totals_of_all_versions_are_labelled_and_wrap() -> None:
+    lines = TopScreen().draw(replace(NOW, spans_versions=True, dead_letters=4, late=2), 80, 40).plain.splitlines()
+    assert "0 replayed; in all versions: 4 dead-lettered, 2 late" in lines
