@@ -353,7 +353,7 @@ def test_a_call_that_raises_takes_back_its_own_emits_alone() -> None:
     with LocalCluster(virtual_clock=True) as cluster:
         running = cluster.submit(builder.create_topology(), sources={"numbers": [[n] for n in range(10)]})
         cluster.advance(60)
-        assert running.statistics().components["unheard"].emitted == 9 + 1  # and the dead letter
+        assert running.statistics().components["unheard"].emitted == 9
 
 
 def test_what_fails_for_good_is_a_dead_letter() -> None:

@@ -189,6 +189,7 @@ class Charge(Bolt):
             raise RuntimeError("the gateway was busy")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("workers", [1, 2])
 @pytest.mark.parametrize(
     ("first_line", "failures", "quoted"),
