@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import re
 from collections.abc import Collection, Mapping
 from functools import cache
@@ -71,7 +72,9 @@ def file_settings(values: Mapping[str, Any], where: str) -> tuple[dict[str, Any]
         settings.setdefault("nimbus.seeds", ["127.0.0.1"])
     settings = _take_zookeeper(settings, where) | settings
     if offered := resources_in(settings, CAPACITIES):
-        settings = {OFFERED: offered} | {key: value for key, value in settings.items() if key not in CAPACITIES}
+        # An invalid capacity stays, so that the notice of ignored settings names it.
+        taken = [key for key in CAPACITIES if key in settings and resources_in({key: settings[key]}, CAPACITIES)]
+        settings = {OFFERED: offered} | {key: value for key, value in settings.items() if key not in taken}
     ignored = sorted(filter(is_only_storms, settings))
     return {key: value for key, value in settings.items() if key not in ignored}, ignored
 
@@ -92,13 +95,23 @@ def topology_settings(values: Mapping[str, Any], scopes: Collection[str]) -> dic
 
 def resources_in(values: Mapping[str, Any], keys: tuple[str, ...]) -> dict[str, float]:
     """The LOADS or CAPACITIES in our units. Invalid amounts, such as Flux's -1, count as not given."""
-    percent, *memory, named = map(values.get, keys)
+    percent, *memory, named = [_unquote(values.get(key)) for key in keys]
     found = dict(named) if are_amounts(named) else {}
     if is_amount(percent):
         found[CPU] = percent / 100
     if megabytes := list(filter(is_amount, memory)):
         found[MEMORY] = sum(megabytes)
     return found
+
+
+def _unquote(value: Any) -> Any:
+    """Convert a number that a template has put in quotes, also in a mapping of amounts."""
+    if isinstance(value, Mapping):
+        return {name: _unquote(amount) for name, amount in value.items()}
+    if isinstance(value, str):
+        with contextlib.suppress(ValueError):
+            return float(value)
+    return value
 
 
 def with_ports(settings: dict[str, Any]) -> dict[str, Any]:

@@ -52,3 +52,18 @@ def test_nimbus_host_is_a_seed_only_in_storms_files(read):
 def test_refused(read, line, said):
     with pytest.raises(InvalidConfig, match=said):
         read("storm.local.dir: /data", line)
+
+
+def test_capacities_may_be_quoted(read):
+    assert read(
+        'supervisor.cpu.capacity: "400.0"',
+        "supervisor.memory.capacity.mb: '4096'",
+        'supervisor.resources.map: {gpu.count: "2"}',
+    ) == {"supervisor.resources": {"cpu": 4, "memory_mb": 4096, "gpu.count": 2}}
+
+
+@pytest.mark.parametrize("amount", ["4 GB", "nan", "-1"])
+def test_the_notice_names_an_invalid_capacity(read, caplog, amount):
+    settings = read("supervisor.cpu.capacity: 400", f"supervisor.memory.capacity.mb: '{amount}'")
+    assert settings == {"supervisor.resources": {"cpu": 4}}
+    assert "ignored: supervisor.memory.capacity.mb" in caplog.text
