@@ -133,6 +133,10 @@ class SupervisorDisk:
             if entry.is_dir() and directories.is_id(entry.name)
         }
 
+    def measure_logs(self, topology_id: str) -> int:
+        """Return the size of the logs of a topology that has ended, in bytes. Raises OSError."""
+        return sum(file.lstat().st_size for file in directories.home_of(self.logs, topology_id).iterdir())
+
     def remove_logs(self, topology_id: str) -> None:
         shutil.rmtree(directories.home_of(self.logs, topology_id), ignore_errors=True)
 

@@ -8,6 +8,7 @@ import shutil
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -146,3 +147,20 @@ def test_a_warm_up_that_no_worker_takes_goes_a_while_after_its_copy(disk):
         assert warm.exists()
     cleanup.clean(set(), 1000.0 + WARM_S, WALL)
     assert not warm.exists()
+
+
+@pytest.mark.parametrize(("size_mb", "deleted"), [(100, []), (10, ["shop-2-1"]), (1, ["shop-2-1", "shop-3-1"])])
+def test_old_logs_give_way_until_the_disk_has_room(disk, monkeypatch, size_mb, deleted):
+    runs = ["shop-1-1", "shop-2-1", "shop-3-1", "other-4-1", "shop-5-1", "shop-6-1"]
+    for age, run in enumerate(reversed(runs)):
+        path = log(disk, run, "worker-6700.log", 0)
+        os.truncate(path, 10 if run == "shop-1-1" else 2 << 20)
+        os.utime(path, (WALL - age, WALL - age))
+
+    def measure_disk(path):
+        used = sum(map(disk.measure_logs, disk.logs_written()))
+        return SimpleNamespace(total=size_mb << 20, free=max(0, (size_mb << 20) - used))
+
+    monkeypatch.setattr(shutil, "disk_usage", measure_disk)
+    upkeep_of(disk).clean({"shop-6-1"}, 1.0, WALL)
+    assert [run for run in runs if run not in disk.logs_written()] == deleted
