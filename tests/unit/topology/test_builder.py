@@ -211,6 +211,16 @@ def test_workers_without_an_executor_are_warned_of() -> None:
     assert warning.startswith("topology.workers is 9, but only 2 workers will run, one per executor")
 
 
+def test_a_start_below_the_autoscalers_minimum_is_warned_of():
+    builder = TopologyBuilder("t", config={"topology.autoscale.workers.min": 2, "topology.autoscale.workers.max": 4})
+    builder.set_spout("lines", Lines())
+    builder.set_bolt("split", Split()).shuffle_grouping("lines")
+    topology = builder.create_topology()
+    (warning,) = topology.warnings
+    assert "only limits scaling down, and topology.workers is 1: set that to 2 too" in warning
+    assert topology.with_config({"topology.workers": 2}).warnings == ()
+
+
 def test_the_fields_of_a_direct_stream_may_be_one_sequence() -> None:
     assert DirectStream(("a", "b")) == DirectStream(["a", "b"]) == DirectStream("a", "b")
 
