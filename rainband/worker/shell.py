@@ -189,6 +189,7 @@ def waiting_for_generation(
         assignment.version,
         WorkerState.STARTING,
         epoch=assignment.epoch,
+        host=assignment.hosts.get(slot.supervisor, ""),
         ended_generation=assignment.generation,
         no_reuse_until=no_reuse_until,
     )

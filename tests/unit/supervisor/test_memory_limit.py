@@ -2,6 +2,7 @@ import subprocess
 import sys
 
 import pytest
+from msgspec.structs import replace
 
 from kit.clusters import word_count
 from rainband.metrics.memory import of_memory, of_memory_kills
@@ -9,6 +10,7 @@ from rainband.records.health import Verdict
 from rainband.records.heartbeats import StateSize, TaskCount, WorkerHeartbeat, WorkerState
 from rainband.records.placement import Assignment, Slot, TopologyStatus
 from rainband.supervisor import memory_limit
+from rainband.worker.shell import waiting_for_generation
 
 FORKS = """
 import os, sys
@@ -63,3 +65,10 @@ def test_findings_name_the_largest_state_and_both_cures():
         assert "`profiles`: 20 key(s), 4.0 MB" in finding.cure
         assert "ttl_s" in finding.cure
         assert "topology.state.memory.mb" in finding.cure
+
+
+def test_a_kill_names_the_host_while_the_next_worker_waits_for_its_generation():
+    assignment = Assignment("wc-1", 1, TopologyStatus.ACTIVE, (), {"a": "10.0.0.7"})
+    worker = replace(waiting_for_generation(assignment, Slot("a", 6700), 1, 1), over_memory="it used too much")
+    (finding,) = of_memory_kills([worker], has_state=True)
+    assert finding.text == "The worker on 10.0.0.7:6700 was restarted, because it used too much."
