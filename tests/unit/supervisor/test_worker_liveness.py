@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from rainband.supervisor.worker_liveness import PATIENCE, WAIT_ADVICE, ProcessSample, WorkerLiveness
 
 TIMEOUT_S = 30.0
@@ -64,3 +66,48 @@ def test_a_stopped_worker_stands_in_no_call() -> None:
     for second in range(100):
         pulse.check(ProcessSample(1, 1.0, True), float(second))
         assert pulse.standstill(float(second)) == ""
+
+
+def find_restart(work_s, in_loop=False, stacks=""):
+    """Return the second at which a call is given up, if some thread works for `work_s` every five seconds."""
+    liveness = WorkerLiveness(TIMEOUT_S, 0.0)
+    for second in range(1000):
+        cpu_s = second // 5 * work_s
+        loop_ticks = round(cpu_s * 100) if in_loop else 0
+        if liveness.check(ProcessSample(1, cpu_s, False, loop_ticks), float(second)):
+            return second
+        if liveness.standstill(float(second)):
+            liveness.note_stacks(stacks)
+    return None
+
+
+def test_a_background_thread_that_polls_does_not_keep_a_waiting_call_alive():
+    assert find_restart(0.02) == TIMEOUT_S * PATIENCE
+
+
+def test_a_call_that_polls_is_alive():
+    assert find_restart(0.02, in_loop=True) is None
+
+
+def test_a_call_whose_thread_computes_is_alive():
+    assert find_restart(0.06) is None
+
+
+def dump_stacks(*waits):
+    """Return faulthandler's text for threads that are in these (file, function), the main thread last."""
+    frame = 'Thread 0x1 (most recent call first):\n  File "/lib/python3.11/{}", line 1 in {}\n'
+    return "\n".join(frame.format(*wait) + '  File "job.py", line 9 in execute\n' for wait in waits)
+
+
+@pytest.mark.parametrize(
+    "wait",
+    [("concurrent/futures/_base.py", "result"), ("concurrent/futures/_base.py", "wait"), ("threading.py", "join")],
+)
+def test_a_call_that_waits_for_its_polling_thread_is_alive(wait):
+    assert find_restart(0.02, stacks=dump_stacks(("job.py", "poll"), wait)) is None
+    assert find_restart(0.0, stacks=dump_stacks(("socket.py", "readinto"), wait)) == TIMEOUT_S * PATIENCE
+
+
+@pytest.mark.parametrize("wait", [("socket.py", "readinto"), ("threading.py", "wait"), ("queue.py", "get")])
+def test_only_the_stack_of_the_loop_shows_a_wait_for_a_thread(wait):
+    assert find_restart(0.02, stacks=dump_stacks(("threading.py", "join"), wait)) == TIMEOUT_S * PATIENCE
