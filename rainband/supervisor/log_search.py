@@ -40,6 +40,10 @@ class LogSearch:
         self._queries: queue.SimpleQueue[LogQuery] = queue.SimpleQueue()
         self._thread: threading.Thread | None = None
 
+    def move_to(self, host: str) -> None:
+        """Follow a new address of this host, by which queries name its workers."""
+        self._host = host
+
     def want(self, query: LogQuery) -> None:
         """Queue the query. Its answer is sent to Nimbus."""
         self._queries.put(query)

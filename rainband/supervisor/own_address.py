@@ -1,4 +1,4 @@
-"""Chooses the address on which a supervisor's workers listen, if `supervisor.host` does not."""
+"""Chooses the address on which a supervisor's workers listen, if `supervisor.host` does not, and follows it."""
 
 from __future__ import annotations
 
@@ -9,6 +9,8 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from rainband.config.settings import Config
+from rainband.messaging.own_address import is_lost
+from rainband.messaging.resolver import get_resolver
 from rainband.messaging.sockets import find_loopback_problem, is_loopback, split_address
 
 RETRY_S = 1.0
@@ -45,3 +47,20 @@ def find_addresses_towards(seeds: Sequence[str]) -> list[str]:
                     probe.connect(target)
                     addresses.append(probe.getsockname()[0])
     return addresses
+
+
+class ChosenAddress:
+    """Finds the successor of an address that `choose_host` has chosen. No method waits for a name server."""
+
+    def __init__(self, seeds: Sequence[str]) -> None:
+        self._seeds = [(get_resolver().find(host.strip("[]")), port) for host, port in map(split_address, seeds)]
+
+    def find_new_address(self, ip: str) -> str:
+        """Return the address from which Nimbus is reached now, or '' while `ip` exists or there is no route."""
+        if not is_lost(ip):
+            return ""
+        targets = []
+        for name, port in self._seeds:
+            get_resolver().refresh(name, RETRY_S)
+            targets += [f"[{address}]:{port}" if ":" in address else f"{address}:{port}" for address in name.addresses]
+        return next((address for address in find_addresses_towards(targets) if not is_loopback(address)), "")
