@@ -9,6 +9,8 @@ from rainband.metrics.proofs import degraded
 from rainband.records.health import Finding
 from rainband.records.heartbeats import WorkerHeartbeat
 
+MB = 1 << 20
+WARNING_SHARE = 0.8  # of a worker's limit
 ROOM_TO_GROW = 0.5  # of the memory in use
 LEAK_CURE = "Look for a leak, reserve more with memory_mb, or raise supervisor.worker.memory.mb."
 STATE_CURE = (

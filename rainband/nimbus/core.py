@@ -47,6 +47,7 @@ from rainband.nimbus.topologies import KnownTopologies, KnownTopology
 from rainband.nimbus.workers.log_levels import with_log_level
 from rainband.nimbus.workers.questions import WorkerQuestions
 from rainband.nimbus.workers.reports import WorkerReports
+from rainband.records.backups import SCHEDULED
 from rainband.records.checkpoints import PassPart
 from rainband.records.drains import Drain
 from rainband.records.heartbeats import ErrorRecord, SupervisorHeartbeat
@@ -282,7 +283,11 @@ class NimbusCore:
 
     def _autoscale(self, known: KnownTopology, now: float, wall: float) -> None:
         entry, autoscaler = known.entry, known.autoscaler
-        if autoscaler.is_due(entry, now) and entry.supervisors.isdisjoint(self._capacity.drained):
+        if not autoscaler.is_due(entry, now):
+            return
+        if self._is_being_deployed(entry):
+            autoscaler.forget()
+        elif entry.supervisors.isdisjoint(self._capacity.drained):
             statistics = self.handle(GetStatistics(entry.topology_id), now, wall)
             assert isinstance(statistics, Statistics)
             line = autoscaler.look(
@@ -290,10 +295,17 @@ class NimbusCore:
                 statistics,
                 len(self._capacity.usable(entry, leaving=True)),
                 lambda request, tasks: self._commands.rebalance(request, now, wall, tasks),
+                self._commands.find_shortage,
                 now,
             )
             if line:
                 self._topologies.tell_scaling(entry, line)
+
+    def _is_being_deployed(self, entry: TopologyEntry) -> bool:
+        """A new leader has missed the start of the deploy, but its client still asks for the copy of the state."""
+        token = self._copies.token_of(entry.topology_id)
+        is_copied_for_user = bool(token) and not token.startswith(SCHEDULED)
+        return is_copied_for_user or self._preparations.is_deploying(entry.name)
 
     def newer_epoch_in(self, beat: SupervisorHeartbeat) -> int:
         """The epoch of another leader that this supervisor obeys, or 0 if there is none."""

@@ -39,6 +39,7 @@ class Options:
     `at_least_once`: their sinks do not wait for checkpoints. `awaits`: their bolts with state are async.
     `sleeps`: workers without tuples stop their routine timers, as they do in real time.
     `spares`: deploys and rebalances with state wait for spare workers.
+    `autoscales`: Nimbus sizes the topologies with state by their load.
     `acks_processed`: their spouts get `ack` only after processing.
     `broadcasts`: their rows also go into the shared state of a bolt.
     `holds`: their steps are ManualBolts that hold tuples.
@@ -87,6 +88,7 @@ class Options:
     forgets: str = ""
     sleeps: bool = False
     spares: bool = False
+    autoscales: bool = False
     times: int = 1
     crowded: bool = False
     faults: tuple[str, ...] = ()

@@ -177,6 +177,8 @@ class StatefulLoad(Load):
         }
         if options.spares:
             config["topology.spare.workers"] = "planned"
+        if options.autoscales:
+            config |= {"topology.autoscale.workers.max": options.workers, "topology.autoscale.window.secs": 4}
         if options.pending_max == DEFAULT_PENDING:
             del config["topology.max.spout.pending"]
         # Simulated hosts read each other's files. Half of the topologies do not know that, and wait for their hosts.

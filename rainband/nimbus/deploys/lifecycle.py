@@ -86,14 +86,12 @@ TABLE: dict[tuple[Phase, TopologyEvent], StatusChange] = {
     (Phase.REPLACING, TopologyEvent.ELAPSED): StatusChange(TopologyStatus.KILLED, TopologyAction.HAND_OVER),
     (Phase.KILLING, TopologyEvent.ELAPSED): StatusChange(TopologyStatus.KILLED, TopologyAction.REMOVE),
 }
+REBALANCE_PHASES = (Phase.COPYING, Phase.REBALANCING, Phase.MOVING, Phase.RESCALING)
 BEING_REBALANCED = "is being rebalanced; wait until that is done, or kill it"
 WHY_NOT = {
     Phase.RUNNING: "is running",
     Phase.SAVING: "is being saved; wait until that is done, or kill it",
-    Phase.COPYING: BEING_REBALANCED,
-    Phase.REBALANCING: BEING_REBALANCED,
-    Phase.MOVING: BEING_REBALANCED,
-    Phase.RESCALING: BEING_REBALANCED,
+    **dict.fromkeys(REBALANCE_PHASES, BEING_REBALANCED),
     Phase.REPLACING: "is being replaced by a deploy or a rollback; wait until that is done",
     Phase.KILLING: "is being killed",
 }

@@ -68,6 +68,10 @@ class Preparations:
         if request.stays and old.plan.has_state:
             preparation.check_host = min(hosts, default="")
 
+    def is_deploying(self, name: str) -> bool:
+        """Whether a client is in the middle of a deploy of this topology."""
+        return name in self._by_name and not self._by_name[name].is_rebalance
+
     def find_check_host(self, name: str) -> set[str]:
         """Return the supervisor whose process waits to check the state of this topology, if there is one."""
         if name not in self._by_name:

@@ -9,18 +9,20 @@ from msgspec import structs
 from rainband.checkpoints.mapping import StateMapping
 from rainband.cluster.store import Put
 from rainband.errors import NotUploaded, Refused, TopologyExists
+from rainband.nimbus.autoscaling.autoscaler import MOST
 from rainband.nimbus.checkpointing import lineage
 from rainband.nimbus.checkpointing.savepoints import check_last
 from rainband.nimbus.deploys import admission, sink_handover, versions
 from rainband.nimbus.deploys.bundle_store import BundleStore
 from rainband.nimbus.deploys.early_copies import EarlyCopies
 from rainband.nimbus.deploys.handover import check_can_follow
-from rainband.nimbus.deploys.lifecycle import Phase, TopologyEvent
+from rainband.nimbus.deploys.lifecycle import REBALANCE_PHASES, Phase, TopologyEvent
 from rainband.nimbus.deploys.load_checks import LoadChecks
 from rainband.nimbus.deploys.preparations import Preparations
 from rainband.nimbus.deploys.transitions import Transitions
 from rainband.nimbus.entries import COUNTER, Successor, TopologyEntry, TopologyRow, unreadable
 from rainband.nimbus.placement.libraries import predict_other_libraries
+from rainband.nimbus.placement.memory_fit import warn_of_shortage
 from rainband.nimbus.reporting import views
 from rainband.nimbus.topologies import KnownTopologies
 from rainband.records.checkpoints import Checkpoint
@@ -133,7 +135,8 @@ class Submits:
         """Ask the supervisors on which the topology would be placed."""
         plan = admission.admit_topology(Plan.decode(request.plan).name, request.plan, {})
         self._check_can_start(plan, request.savepoint)
-        if self._registry.awaits():
+        old = self._capacity.named(plan.name)
+        if self._registry.awaits() or (old is not None and must_await_autoscaling(request, old)):
             return LoadChecked(False)
         row = TopologyRow(plan.name, "", 0, TopologyStatus.ACTIVE, TopologyStatus.ACTIVE, wall)
         entry = TopologyEntry(row, plan)
@@ -146,7 +149,11 @@ class Submits:
             hosts = self._preparations.find_check_host(plan.name) or hosts
         findings = predict_other_libraries(entry, slots, self._registry)
         warnings = tuple([f"{finding.text} {finding.cure}" for finding in findings])
-        return structs.replace(self._load_checks.ask(request, hosts, now), warnings=warnings)
+        answer = structs.replace(self._load_checks.ask(request, hosts, now), warnings=warnings)
+        if answer.done and old is not None:
+            known = self._topologies.by_id[old.topology_id]
+            answer = structs.replace(answer, memory_warning=warn_of_shortage(self._topologies, known, entry))
+        return answer
 
     def _abandon(self, request: AbandonDeploy, now: float, wall: float) -> Response:
         self._load_checks.cancel(request.token)
@@ -192,3 +199,9 @@ class Submits:
         self._transitions.begin(entry, TopologyEvent.KILL, wait_s, now, Put(COUNTER, b"%d" % new.row.number))
         self._topologies.counter = new.row.number
         return Done(new.topology_id)
+
+
+def must_await_autoscaling(request: CheckLoad, old: TopologyEntry) -> bool:
+    """Whether a deploy begins during a rebalance that its user cannot foresee, and that would refuse its savepoint."""
+    needs_savepoint = request.begins_deploy and request.stays and old.plan.has_state
+    return needs_savepoint and old.phase in REBALANCE_PHASES and old.plan.config.get(MOST) is not None

@@ -4,6 +4,7 @@
 tasks as possible, spreads the executors of a component over the workers, and keeps neighbours in the graph together.
 Resources change a placement only if the even one does not fit; then `packing` searches. `assignments` turns the result
 into what supervisors receive. `rescheduler` decides which topologies to place again when the cluster changes.
+`memory_fit` predicts whether a placement on fewer workers has enough memory.
 
 `drains` empties supervisors. A drain stores nothing but the supervisor's name, and moves each topology by an ordinary
 rebalance. So it adds no protocol between workers, and any leader can continue it.
