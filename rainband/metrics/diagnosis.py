@@ -17,6 +17,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec import structs
 
+from rainband.metrics.open_results import describe_open_results
 from rainband.metrics.terms import USUAL_TERMS, ComponentTerms, DivisionTerms, SourceTerms, Terms
 from rainband.records.health import Hint, see
 from rainband.records.heartbeats import ADAPTIVE_PENDING, CREDIT, HELD_ROWS, LATE_ACKS, MAX_PENDING
@@ -168,6 +169,8 @@ def full_places(statistics: Statistics) -> set[tuple[str, int]]:
 def _not_at_work(statistics: Statistics) -> Diagnosis | None:
     """The reason why nothing can be said about its speed, if there is one."""
     if statistics.drained:
+        if open_results := describe_open_results(statistics):
+            return Diagnosis(Cause.FINISHED, f"This run is done. {open_results}")
         return Diagnosis(Cause.FINISHED, "Everything is done: the sources have ended, and nothing is pending.")
     missing = statistics.slots_missing
     if missing and statistics.status is TopologyStatus.WAITING:

@@ -24,12 +24,14 @@ class BoundedSource(Source):
         self.blocking, self.sequential, self.replays = source.blocking, source.sequential, source.replays
 
     def _describe_source(self) -> SourceTraits:
-        """No later run continues at its positions, so they need no notes on its start or its captured fields."""
-        return replace(self.inner._describe_source(), start="", captures_changes=False, confirms_rows=False)
+        return replace(self.inner._describe_source(), is_bounded=True, captures_changes=False, confirms_rows=False)
 
     def start(self, context: SourceContext) -> None:
         self.context = self.inner.context = context
         self.inner.start(context)
+
+    def renamed(self, positions: Mapping[str, Any]) -> Mapping[str, str]:
+        return self.inner.renamed(positions)
 
     def resume(self, positions: Any) -> None:
         self.inner.resume(positions)

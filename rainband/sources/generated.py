@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from math import floor, inf
 from typing import Any, NamedTuple
@@ -14,6 +14,7 @@ from rainband.sources.contract import Block, Reader, Source
 from rainband.sources.plausible import PlausibleField
 from rainband.sources.spout import Model, SourceSpout
 from rainband.topology.divisions import ONE_PARTITION
+from rainband.topology.source_traits import SourceTraits
 
 RATE = 10
 BOUNDED_ROWS = 1000
@@ -153,6 +154,10 @@ class GeneratedSource(Source):
 
     def reads_from(self) -> dict[str, str]:
         return {"system": "generated rows"}
+
+    def _describe_source(self) -> SourceTraits:
+        """All bounded runs end at the same row."""
+        return replace(super()._describe_source(), resumes_bounded_runs=self.ends)
 
     def stop_at_end(self) -> None:
         self.rows, self.ends, self.is_bounded = BOUNDED_ROWS if self.rows is None else self.rows, True, True

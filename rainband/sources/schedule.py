@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, tzinfo
 from math import floor, inf
 from types import NoneType
@@ -15,6 +15,7 @@ from rainband.extras import missing_extra
 from rainband.sources.contract import Reader, Source
 from rainband.sources.spout import Model, SourceSpout
 from rainband.topology.divisions import ONE_PARTITION
+from rainband.topology.source_traits import SourceTraits
 
 MICROSECONDS = 10**6
 STARTED = "started"
@@ -126,6 +127,10 @@ class ScheduleSource(Source):
 
     def reads_from(self) -> dict[str, str]:
         return {"system": "schedule"}
+
+    def _describe_source(self) -> SourceTraits:
+        """A bounded run emits none of the scheduled times."""
+        return replace(super()._describe_source(), resumes_bounded_runs=self.ends)
 
     def stop_at_end(self) -> None:
         self.ends = True

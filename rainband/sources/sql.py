@@ -6,7 +6,7 @@ import re
 from collections import Counter, deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from hashlib import blake2b
 from itertools import islice, takewhile
 from math import inf
@@ -27,6 +27,7 @@ from rainband.sources.copies import is_copied
 from rainband.sources.late_commits import LateCommits
 from rainband.sources.spout import Model, SourceSpout
 from rainband.topology.divisions import ONE_PARTITION
+from rainband.topology.source_traits import SourceTraits
 
 if TYPE_CHECKING:
     from sqlalchemy import Select
@@ -110,6 +111,10 @@ class QuerySource(Source):
             tables = [name.rpartition(".")[2].strip('"`').lower() for name in TABLES.findall(str(self.query))]
         place = place_of(self.url, self.secret)
         return {"system": "a database", **place, "table": tables, "growing column": self.growing[:1] or ["none"]}
+
+    def _describe_source(self) -> SourceTraits:
+        """A bounded run counts its rows, and does not keep the last value of `growing`."""
+        return replace(super()._describe_source(), resumes_bounded_runs=self.ends)
 
     def stop_at_end(self) -> None:
         self.ends = True

@@ -10,8 +10,20 @@ from rainband.topology import snapshot
 from rainband.topology.class_code import never_finishes
 from rainband.topology.components import overrides
 from rainband.topology.declared import DeclaredComponent
+from rainband.topology.source_traits import describe_source
 
 OWN_COPY = "Give it a method bounded(self, rows_max) that returns a spout for such a run"
+NOT_RESUMED = "Use --for instead of --bounded, or give a lake table catch_up instead of follow"
+
+
+def bound_for_schedule(spout: DeclaredComponent) -> DeclaredComponent:
+    """Return the spout for a bounded run that the next one continues. Raises InvalidTopology."""
+    traits = describe_source(spout.snapshot.original)
+    if traits.catches_up:
+        return spout
+    if not traits.resumes_bounded_runs:
+        raise InvalidTopology(f"spout {spout.id!r} cannot continue where a bounded run has ended", NOT_RESUMED)
+    return bounded_spout(spout, rows_max=None)
 
 
 def bounded_spout(spout: DeclaredComponent, rows_max: int | None) -> DeclaredComponent:

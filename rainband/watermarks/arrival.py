@@ -84,7 +84,7 @@ class TableArrival:
     def has_arrived(self, side: BoltProgress) -> bool:
         """Whether a side input has arrived."""
         if self._has_ended(side):
-            return side.watermark == END  # bolts between may still have results
+            return side.watermark == END or side.rests  # bolts between may still have results
         restored = [name for name in side.bolts if name not in side.above]
         if any(self.sources[name].combined.watermark != END for name in restored):
             return False
@@ -97,7 +97,7 @@ class TableArrival:
     def find_awaited_bolts(self, side: BoltProgress) -> list[str]:
         """Return the bolts on the way of a side input that still have rows that it waits for."""
         if self._has_ended(side):
-            return [name for name in side.above if self.sources[name].combined.watermark != END]
+            return [name for name in side.above if not self.sources[name].combined.is_over]
         return [name for name in self.keepers[side] if self._keeps_rows(name)]
 
     def find_idle_empty_spouts(self, side: BoltProgress) -> list[str]:
@@ -112,7 +112,7 @@ class TableArrival:
         return self.sources[spout + CAUGHT_UP].combined
 
     def _has_ended(self, side: BoltProgress) -> bool:
-        return all(self.sources[spout].combined.watermark == END for spout in side.spouts)
+        return all(self.sources[spout].combined.is_over for spout in side.spouts)
 
     def _keeps_rows(self, bolt: str) -> bool:
         flag = self.sources[bolt + FULL]

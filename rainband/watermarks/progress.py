@@ -42,12 +42,23 @@ class Reading(NamedTuple):
 
     `last` is set when a spout has finished, and is the latest time that it emitted. `silent_at` is the earliest time at
     which a spout with event times went silent, and so where its backlog may begin.
+
+    A source that *rests* has finished a scheduled run. Its watermark stands still, and its `last` is END.
     """
 
     watermark: float
     is_idle: bool = False
     last: float = BEGINNING
     silent_at: float = END
+
+    @property
+    def rests(self) -> bool:
+        return self.last == END and self.watermark != END
+
+    @property
+    def is_over(self) -> bool:
+        """Whether it has finished or rests."""
+        return self.last == END or self.watermark == END
 
 
 class Lead:
@@ -107,6 +118,8 @@ class SpoutProgress:
         self.was_silent = False
         self.woke_at = END  # until the partitions that have stayed silent are left out again
         self.ended_at = BEGINNING  # the latest time of the partitions that have ended
+        self.cut_at = END  # by the wall clock, when a bounded run began that the next one continues
+        self.held_at = END  # the earliest time of the partitions that this run has cut off while they were not idle
         self.lead: Lead | None = None  # from the first call of `must_wait` on
         self.partition_leads: dict[str, Lead] = {}
         self.marked_leads: dict[str, Lead] = {}  # those with marks, as no other can be too far ahead
@@ -145,8 +158,10 @@ class SpoutProgress:
         self.by_watermark = sorted([(watermark, name) for name, (watermark, _) in self.partitions.items()])
 
     def forget(self, partition: str) -> None:
-        """The partition has ended, so it holds nothing back any more."""
+        """The partition has ended. It holds nothing back any more, unless it had a row within `idle_s` of `cut_at`."""
         watermark, _ = self.partitions.pop(partition, (BEGINNING, 0.0))
+        if self.cut_at - watermark < self.idle_s:
+            self.held_at = min(self.held_at, max(watermark, self.watermark))
         self.partition_leads.pop(partition, None)
         self.marked_leads.pop(partition, None)
         self.ended_at = max(self.ended_at, watermark)
@@ -244,7 +259,8 @@ class SpoutProgress:
         self.marked_leads = {name: lead for name, lead in self.marked_leads.items() if lead.marked}
         for name in self.partitions_ahead:
             self.partitions[name] = (self.partitions[name][0], now)  # it waits, and is not silent
-        return self.lead.is_too_far(END if slowest >= present else slowest)
+        # Two tasks whose watermarks are held could wait for each other.
+        return self.lead.is_too_far(END if slowest >= present or self.held_at != END else slowest)
 
     def is_ahead(self, partition: str) -> bool:
         """Whether the partition should not be read for now, because it is too far ahead of the others of this task."""
@@ -268,7 +284,7 @@ class SpoutProgress:
     def saved(self, now: float, wall: float) -> SavedWatermark:
         """The data for a checkpoint."""
         return (
-            self.watermark,
+            min(self.watermark, self.held_at),
             {name: watermark for name, (watermark, _) in self.partitions.items()},
             wall - now + self.emitted_at,
         )
@@ -378,7 +394,8 @@ class SourceReadings:
 def combine(readings: Sequence[Reading]) -> Reading:
     """Combine several readings: the one furthest behind counts. Those that are idle or have finished do not.
 
-    If all that have not finished are idle, the result is idle too, and the one furthest ahead counts.
+    If all that have not finished are idle, the result is idle too, and the one furthest ahead counts. If they all
+    rest, so does the result. No silence will move it then, so the last rows of the finished ones count as well.
     """
     if len(readings) == 1:
         return readings[0]
@@ -387,6 +404,9 @@ def combine(readings: Sequence[Reading]) -> Reading:
         last = max([reading.last for reading in readings], default=BEGINNING)
         return Reading(END if readings else BEGINNING, last=last)
     busy = [reading.watermark for reading in unfinished if not reading.is_idle]
+    if all(reading.rests for reading in unfinished):
+        times = [reading.last if reading.watermark == END else reading.watermark for reading in readings]
+        return Reading(min(busy) if busy else max(times), not busy, last=END)
     silent_at = min([reading.silent_at for reading in unfinished])
     if busy:
         return Reading(min(busy), silent_at=silent_at)
@@ -408,6 +428,7 @@ class BoltProgress:
         self.lateness_s = lateness_s
         self.watermark = BEGINNING
         self.last = BEGINNING
+        self.rests = False  # all sources upstream are over and some rest, so this run has no later watermark
         self.idle_since: float | None = None
         self.idle_from = BEGINNING
         self.idle_readings: list[dict[str, Reading]] = []  # of each spout by worker, when the last silence began
@@ -430,7 +451,8 @@ class BoltProgress:
         """Update and return the watermark. Advance those `above` first."""
         reading = combine([sources[name].combined for name in self.spouts])
         time = self._time_of_spouts(reading, sources, now)
-        self.last = reading.last
+        self.last = reading.last if reading.watermark == END else BEGINNING
+        self.rests = reading.rests and all(sources[name].combined.is_over for name in self.bolts)
         self.has_silence = reading.silent_at != END
         # A bolt above may have come further than this worker has heard of its spouts.
         above = [max(bolt.provisional, sources[name].combined.watermark) for name, bolt in self.above.items()]
@@ -444,7 +466,10 @@ class BoltProgress:
 
     def _time_of_spouts(self, reading: Reading, sources: Mapping[str, SourceReadings], now: float) -> float:
         """The provisional watermark of the spouts. While all are idle, it advances with `now`."""
-        if reading.is_idle:
+        if reading.rests:  # the next run may bring rows of any later time
+            self.idle_since = None
+            self.waking_until = None
+        elif reading.is_idle:
             if self.idle_since is None:
                 self.idle_since = now
                 self._begin_silence(reading, sources)

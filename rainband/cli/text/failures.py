@@ -14,6 +14,7 @@ from rainband.metrics.bad_rows import lateness_advice
 from rainband.metrics.causes import by_cause, cause_in
 from rainband.metrics.diagnosis import describe_held_rows
 from rainband.metrics.health import rows
+from rainband.metrics.open_results import describe_open_results
 from rainband.metrics.retry_advice import after_error, choose_check, for_dead_letters
 from rainband.metrics.row_safety import describe_waiting
 from rainband.records.heartbeats import CLEANUP_CUT_OFF
@@ -99,7 +100,7 @@ def evictions(statistics: Statistics) -> str:
 def side_notes(statistics: Statistics) -> list[str]:
     """The warnings that statistics hold, apart from the findings of their health."""
     notes = [*late_rows(statistics), evictions(statistics), *slow_states(statistics), *held_rows(statistics)]
-    return list(filter(None, notes))
+    return list(filter(None, [*notes, describe_open_results(statistics)]))
 
 
 class FirstErrors:

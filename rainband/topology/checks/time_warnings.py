@@ -6,6 +6,7 @@ import inspect
 from collections.abc import Iterator, Mapping
 from itertools import combinations
 
+from rainband.config.options import KEEP_OPEN
 from rainband.config.settings import Config
 from rainband.groupings.specs import FIELDS
 from rainband.topology.checks.slips import may_backdate, user_classes, warning_for
@@ -14,6 +15,7 @@ from rainband.topology.components import StatefulBolt, overrides
 from rainband.topology.declared import Declaration, DeclaredComponent
 from rainband.topology.plan import ComponentPlan, Plan
 from rainband.topology.rules.retry_order import readers_of
+from rainband.topology.rules.scheduled_runs import find_needing_end, may_rest
 from rainband.topology.stateful import awaits, side_inputs_of
 
 UNSORTED_TIMERS = (
@@ -31,7 +33,7 @@ ACCEPT_ORDER = (
 
 
 def warn_of_time(declaration: Declaration, plan: Plan) -> Iterator[str]:
-    """Yield the warnings of this module for each bolt."""
+    """Yield the warnings of this module for each component."""
     known = {declared.id: declared for declared in declaration.components}
     for declared in declaration.components:
         yield from _warn_of_unsorted_timers(declared, known)
@@ -40,6 +42,7 @@ def warn_of_time(declaration: Declaration, plan: Plan) -> Iterator[str]:
         yield from _warn_of_result_time(declared, known, plan)
         yield from _warn_of_key_order(declared, plan.components[declared.id])
         yield from _warn_of_batch_wait(declared, plan)
+        yield from _warn_of_early_end(plan.components[declared.id], plan)
 
 
 def has_chosen_order(bolt: StatefulBolt) -> bool:
@@ -72,6 +75,27 @@ def _warn_of_processing_time(
         "Set event_time on the source, or remove lateness_s"
     )
     yield from _warn_of_bolt(declared, "no-event-time", text)
+
+
+def _warn_of_early_end(spout: ComponentPlan, plan: Plan) -> Iterator[str]:
+    """A spout of a scheduled run that has to end the input also closes the windows that the next run would continue."""
+    if not may_rest(plan, spout):
+        return
+    if spout.needs_end:
+        yield (
+            f"'{plan.labels.get(spout.id, spout.id)}' is planned as a table that ends, so its results are final after "
+            "the first run. If it gets more rows, set follow = true, or catch_up = true on a lake table"
+        )
+        return
+    needing = find_needing_end(plan, spout.id)
+    below = [plan.components[name] for name in sorted(plan.downstream(spout.id))]
+    closed = [bolt.id for bolt in below if bolt.may_get_late_rows and not (bolt.needs_end or bolt.only_combines)]
+    if needing and closed:
+        yield (
+            f"'{spout.id}' ends the input in each run, because '{needing[0]}' has final() or debounce(). That also "
+            f"closes the windows, pairs and timers of '{closed[0]}' early. Move that step to another job, or set "
+            f"{KEEP_OPEN} to false to accept this"
+        )
 
 
 def _warn_of_gaps(declared: DeclaredComponent, planned: ComponentPlan) -> Iterator[str]:

@@ -98,12 +98,6 @@ def test_the_command_names_the_sinks_and_closes_all_windows(tmp_path, capsys, na
     assert [json.loads(line)["value"] for line in out.splitlines() if line.startswith("{")] == counts
 
 
-def test_it_is_refused_with_state(tmp_path, capsys):
-    assert run(["local", "job.py", "--bounded", "--state", str(tmp_path / "state")]) == 2
-    assert "emit them again" in capsys.readouterr().err
-    assert not (tmp_path / "state").exists()
-
-
 def test_a_line_that_is_still_being_written_is_left_out(tmp_path):
     (log := tmp_path / "a.csv").write_text("n\n10\n20\n3")
     assert read(FileSpout(log, follow=True).bounded()) == ([("10",), ("20",)], [])

@@ -10,7 +10,13 @@ from rainband.topology.divisions import DIVIDES, ONE_PARTITION
 from rainband.topology.source_traits import SourceTraits, describe_source
 
 URL = "postgresql://localhost/shop"
-SLOT = SourceTraits(captures_changes=True, confirms_rows=True, forgets_committed=True, division=ONE_PARTITION)
+SLOT = SourceTraits(
+    captures_changes=True,
+    confirms_rows=True,
+    forgets_committed=True,
+    resumes_bounded_runs=False,
+    division=ONE_PARTITION,
+)
 
 
 def test_a_component_without_a_source_has_the_defaults():
@@ -34,7 +40,7 @@ def test_only_queues_deliver_the_rows_of_a_dead_worker_again():
 def test_a_bounded_spout_confirms_nothing():
     changes = PostgresChanges("orders", url=URL, outputs=["n"])
     assert describe_source(changes) == SLOT
-    assert describe_source(changes.bounded()) == replace(SLOT, confirms_rows=False)
+    assert describe_source(changes.bounded()) == replace(SLOT, is_bounded=True, confirms_rows=False)
 
 
 @pytest.mark.slow

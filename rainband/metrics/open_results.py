@@ -1,0 +1,24 @@
+"""Describes what a scheduled run has left in the state for the next one."""
+
+from __future__ import annotations
+
+from rainband.config.options import KEEP_OPEN
+from rainband.records.statistics import Statistics
+
+CLOSE_AT_END = f"To emit these results when a run ends, set {KEEP_OPEN} to false"
+
+
+def describe_open_results(statistics: Statistics) -> str:
+    """Return how many windows, timers and rows wait in a drained topology, or "" if none does."""
+    if not statistics.drained:
+        return ""
+    sizes = [component.state for component in statistics.components.values() if component.state is not None]
+    counts = {
+        "window": sum(size.windows for size in sizes),
+        "timer": sum(size.timers for size in sizes),
+        "row": sum(size.tuples for size in sizes),
+    }
+    parts = [f"1 {noun}" if count == 1 else f"{count:,} {noun}s" for noun, count in counts.items() if count > 0]
+    if not parts:
+        return ""
+    return f"Waiting in the state for the next run: {', '.join(parts)}. {CLOSE_AT_END}."
