@@ -21,12 +21,13 @@ def finish_deploy(story):
     story.finish()
 
 
-def test_a_deploy_waits_for_a_step_that_has_begun(story):
+def test_a_deploy_waits_for_a_step_that_has_begun(story, monkeypatch):
+    monkeypatch.setattr(hosts, "LOAD_S", (0.1,))
     until = story.world.time + 30
     while story.entry.phase not in REBALANCE_PHASES:
         assert story.world.time < until
         story.wait(0.01)
-    story.strike("stop_supervisor", lasts=6.0)  # so that the step outlasts the load check
+    story.strike("stop_worker", lasts=3.0)  # so that the step outlasts the load check
     story.strike("replace_topology")
     finish_deploy(story)
 
