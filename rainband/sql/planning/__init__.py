@@ -2,6 +2,6 @@
 
 `script` reads the statements, `expansion` makes each query self-contained, `flattening` takes the subqueries out of a
 SELECT, `clauses` resolves its names, and `planner` applies its clauses one by one to a `Relation`. DuckDB decides all
-types: see `binder`. `static_joins` keeps joins from storing pairs that do not match, and `cross_products` warns where
-they still do.
+types: see `binder`. `static_joins` and `later_tables` keep joins from storing pairs that do not match, and
+`cross_products` warns where they still do.
 """

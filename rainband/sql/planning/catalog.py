@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from sqlglot import exp
 
@@ -52,9 +52,18 @@ class Catalog:
             raise read_whole(node.find(exp.Table) or node, table)
         tables = tuple(self.tables_in(node))
         may_fail = any(table.is_database or not isinstance(node, exp.Table) for table in tables)
-        static = Static(
-            f"__static{len(self.statics)}_", as_query(node), tables, may_fail=may_fail, has_now=has_now(node)
-        )
+        return self._add(Static(self.name_static(), as_query(node), tables, may_fail=may_fail, has_now=has_now(node)))
+
+    def derive(self, sql: str, sources: Sequence[Node]) -> str:
+        """Return the name of a new static table for a query over `sources`, which are static tables elsewhere too."""
+        tables = dict.fromkeys([table for source in sources for table in self.tables_in(source)])
+        return self._add(Static(f"__derived{len(self.statics)}_", sql, tuple(tables)))
+
+    def name_static(self) -> str:
+        """Return the next name. Derived tables are not counted, because stored digests contain these names."""
+        return f"__static{sum(static.name.startswith('__static') for static in self.statics)}_"
+
+    def _add(self, static: Static) -> str:
         self.statics.append(static)
         self.binder.declare(static.name, self.binder.columns(static.sql))
         return static.name

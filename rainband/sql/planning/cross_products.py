@@ -20,6 +20,7 @@ EVERY_PAIR = (
     f"To silence this, add SET ignore_warnings = ['{CROSS_PRODUCT}']"
 )
 ADD_ON = "Unless it needs them all, join them with an ON that compares their columns"
+IN_ORDER = "Join the tables in the order {}, each with an ON that compares it with an earlier one"
 
 
 class CrossProducts:
@@ -42,6 +43,8 @@ class CrossProducts:
         if item.is_lateral:
             outer = item.correlated.outer.values() if item.correlated else [item.node]
             self._link(columns_in(*outer) | _columns_of([item]))
+        if item.copies.preparation is not None:
+            self._link(item.copies.preparation.linked_columns | _columns_of([item]))
         self.note_checked([*item.on, *item.copies.keys, *item.copies.filters])
 
     def note_checked(self, conditions: Sequence[Node]) -> None:
@@ -72,10 +75,32 @@ class CrossProducts:
         links = [part for part in links if columns_in(part) <= everything and not part.find(exp.Select)]
         if not links:
             return ADD_ON
+        if order := self._find_linked_order():
+            return IN_ORDER.format(self._name(order))
         link = next((part for part in links if isinstance(part, exp.EQ)), links[0])
         joined = self._name([item for item in group if columns_in(link) & _columns_of([item])])
         partners = self._name([item for item in self.items if columns_in(link) & (_columns_of([item]) - inside)])
         return f"Join {joined} after {partners}, with ON {text(link.transform(self._qualify))}"
+
+    def _find_linked_order(self) -> list[Item]:
+        """Return the items of inner joins so that an equality links each with those before it, or [] if none does."""
+        if any(item.kind != "INNER" or item.is_lateral for item in self.items):
+            return []
+        equalities = [columns_in(part) for part in self.conditions if isinstance(part, exp.EQ)]
+        order = list(self.items[:1])
+        waiting = list(self.items[1:])
+
+        def is_linked(item: Item) -> bool:
+            before = _columns_of(order)
+            own = _columns_of([item])
+            return any(used & before and used & own and used <= before | own for used in equalities)
+
+        while waiting:
+            place = next((place for place, item in enumerate(waiting) if is_linked(item)), None)
+            if place is None:
+                return []
+            order.append(waiting.pop(place))
+        return [] if order == list(self.items) else order
 
     def _qualify(self, node: Node) -> Node:
         """Write a column as the user would."""

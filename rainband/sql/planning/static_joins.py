@@ -19,6 +19,12 @@ from rainband.sql.syntax import Node, columns_in, function_name, unwrapped
 from rainband.sql.types import is_number
 
 
+def can_copy(condition: Node) -> bool:
+    """Whether a condition gives the same answer wherever it is checked, and TRY can catch its errors."""
+    is_random = any(function_name(part) in RANDOM_FUNCTIONS for part in condition.walk())
+    return not is_random and not has_now(condition) and takes_try(condition)
+
+
 @dataclass(frozen=True)
 class StaticJoin:
     """An inner join of rows with the columns `left` and a table with the columns `right`."""
@@ -44,10 +50,7 @@ class StaticJoin:
         return Copies(keys, [condition for condition in usable if condition not in keys])
 
     def _can_check(self, condition: Node) -> bool:
-        is_random = any(function_name(part) in RANDOM_FUNCTIONS for part in condition.walk())
-        if is_random or has_now(condition) or not takes_try(condition):
-            return False
-        return set() < columns_in(condition) <= {*self.left, *self.right}
+        return can_copy(condition) and set() < columns_in(condition) <= {*self.left, *self.right}
 
     def _calls_python(self, condition: Node) -> bool:
         return any(function_name(part) in self.python_functions for part in condition.walk())

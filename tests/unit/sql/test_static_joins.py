@@ -15,7 +15,7 @@ from rainband.sql.running.store import Store
 
 ROWS = [{"id": n, "k": f"K{n % 20}", "v": n % 20} for n in range(40)]
 STATIC_ROWS = [{"id": n, "k": f"k{n}", "v": n % 2} for n in range(20)]
-# `a` updates, `s` appends, `d` and `e` are static, and `c` is looked up.
+# `a` updates, `s` appends, `d`, `e` and `f` are static, and `c` is looked up.
 MATCHES_ONLY = [
     "a, d WHERE a.v = d.id",
     "d, a WHERE (d.id) = (a.v) AND d.v = 1",
@@ -33,6 +33,12 @@ MATCHES_ONLY = [
     "s AS a CROSS JOIN d JOIN a AS b ON b.id = a.id AND a.v = d.id",
     "a, c AS d WHERE a.v = d.id",
     "a, c AS d WHERE d.k = lower(a.k)",
+    "d JOIN e ON d.id = e.v JOIN a ON a.v = e.id",
+    "a, d, e WHERE a.v = e.id AND d.id = e.v",
+    "d JOIN e ON d.id = e.v JOIN f ON f.k = e.k JOIN a ON a.v = f.id",
+    "d JOIN e ON d.id = e.v JOIN f ON f.v = e.id JOIN a ON a.v = f.id",
+    "a, d, e WHERE lower(a.k) = d.k AND a.v = e.id",
+    "s AS a, d, e LEFT JOIN a AS b ON b.id = e.id WHERE lower(a.k) = d.k AND a.v = e.id",
 ]
 CALLS = []
 
@@ -44,7 +50,7 @@ def is_allowed(row_id: int, level: int) -> bool:
 
 def declare(folder, rows=ROWS):
     script = keyed(folder, rows) + table(folder, "s", rows, delay_s=None, follow=True)
-    script += "".join(table(folder, name, STATIC_ROWS, delay_s=None) for name in "de")
+    script += "".join(table(folder, name, STATIC_ROWS, delay_s=None) for name in "def")
     append(folder / "c.jsonl", STATIC_ROWS)
     with closing(sqlite3.connect(folder / "c.db")) as database, database:
         database.execute("CREATE TABLE c (id BIGINT, k TEXT)")
@@ -115,6 +121,57 @@ def test_a_copy_fails_only_for_rows_that_reach_the_original(tmp_path, source, fa
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize(
+    "source",
+    [
+        "a, d, e WHERE a.v = e.id AND CAST(a.k AS INT) = d.id",
+        "a, d, e WHERE a.v = e.id AND d.v = e.v AND d.id = a.k",
+        "a, d, e WHERE a.v + 0 = e.id AND CAST(a.k AS INT) IS NOT DISTINCT FROM d.id",
+        "a, d, e WHERE a.id = e.id AND e.k <> 'k2' AND CAST(a.k AS INT) = d.id",
+        "a, d, e, f WHERE a.id = e.id AND e.k = f.k AND f.id <> 2 AND CAST(a.k AS INT) = d.id",
+        "a, d, e WHERE a.id = e.id AND e.v = d.v AND d.id = 1 AND CAST(a.k AS INT) = d.id",
+        "a, d, (SELECT id FROM e WHERE v = 1) e WHERE a.id = e.id AND CAST(a.k AS INT) = d.id",
+        "a CROSS JOIN d JOIN e ON a.v = e.id AND CAST(a.k AS INT) = d.id",
+        "a, d WHERE a.v <= d.id AND CAST(a.k AS INT) = d.id",
+        "a CROSS JOIN d SEMI JOIN e ON a.v = e.id WHERE CAST(a.k AS INT) = d.id",
+        "a CROSS JOIN d ANTI JOIN e ON a.v = e.id + 90 WHERE CAST(a.k AS INT) = d.id",
+        "a CROSS JOIN d LEFT JOIN e ON a.v = e.id WHERE e.v = 1 AND CAST(a.k AS INT) = d.id",
+        "a CROSS JOIN d LEFT JOIN e ON a.v = e.id + 90 WHERE e.id IS NULL AND CAST(a.k AS INT) = d.id",
+    ],
+)
+def test_a_copy_fails_once_for_a_bad_row_and_never_for_one_that_a_static_table_filters_out(tmp_path, source):
+    rows = [{"id": 1, "k": "1", "v": 1}, {"id": 2, "k": "filtered", "v": 99}, {"id": 3, "k": "bad", "v": 3}]
+    with cluster_to_kill_in() as cluster:
+        running = cluster.submit(topology_of(f"{declare(tmp_path, rows)} SELECT a.id, d.id FROM {source}"))
+        cluster.advance(5)
+        (letter,) = outcome(running).dead
+    assert logged() == bag([(1, 1)])
+    assert "bad" in str(letter.values)
+
+
+@pytest.mark.slow
+def test_a_python_function_in_a_key_fails_no_row_that_a_static_table_filters_out(tmp_path):
+    def parse(code: str) -> int:
+        return int(code)
+
+    tables = declare(tmp_path, [{"id": 1, "k": "1", "v": 1}, {"id": 2, "k": "open", "v": 99}])
+    script = f"{tables} SELECT a.id, d.id FROM a, d, e WHERE a.v = e.id AND parse(a.k) = d.id"
+    with cluster_to_kill_in() as cluster:
+        running = cluster.submit(topology_of(script, functions=[parse]))
+        cluster.advance(5)
+        assert (logged(), outcome(running).dead) == (bag([(1, 1)]), [])
+
+
+@pytest.mark.slow
+def test_a_bridge_repeats_no_pair(tmp_path):
+    query = "SELECT a.id, d.id, e.id FROM d JOIN e ON d.id = e.v JOIN a ON a.v = e.v"
+    with cluster_to_kill_in() as cluster:
+        cluster.submit(topology_of(declare(tmp_path) + query))
+        cluster.advance(3)
+    assert logged() == bag(in_duckdb(tmp_path, query))
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("source", ["a JOIN d ON a.v = d.id WHERE", "a, d WHERE a.v = d.id AND"])
 def test_a_python_function_is_called_once_for_each_match(tmp_path, source):
     CALLS.clear()
@@ -126,9 +183,9 @@ def test_a_python_function_is_called_once_for_each_match(tmp_path, source):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("source", [MATCHES_ONLY[number] for number in (0, 3, 10, 12, 14)])
+@pytest.mark.parametrize("source", [MATCHES_ONLY[number] for number in (0, 3, 10, 12, 14, 16, 20)])
 def test_state_with_all_pairs_continues(tmp_path, monkeypatch, source):
-    query = f"SELECT d.k, sum(a.id) FROM {source} GROUP BY ALL"
+    query = f"SELECT d.k, sum(a.id + (SELECT max(v) FROM f)) FROM {source} GROUP BY ALL"
     script = declare(tmp_path) + query
     with monkeypatch.context() as patch:  # as releases before 0.16.0 have planned it
         patch.setattr(Planner, "_copy_conditions", lambda *arguments: Copies())
@@ -147,9 +204,11 @@ def test_state_with_all_pairs_continues(tmp_path, monkeypatch, source):
 @pytest.mark.parametrize(
     ("source", "warning"),
     [
-        ("a, d x, e WHERE a.v = e.id AND x.v = e.v", "a and d AS x. Join d AS x after e, with ON x.v = e.v"),
-        ("d JOIN e ON d.v = e.v JOIN a ON a.v = e.id", "a and d. Join d after e, with ON d.v = e.v"),
-        ("s CROSS JOIN d JOIN a ON a.id = s.id WHERE a.v = d.id", "s and d. Join d after a, with ON a.v = d.id"),
+        ("a, d x, c WHERE a.v = c.id AND x.k = c.k", "a and d AS x. Join the tables in the order a, c, d AS x, each"),
+        (
+            "s CROSS JOIN d JOIN a ON a.id = s.id WHERE a.v = d.id",
+            "s and d. Join the tables in the order s, a, d, each",
+        ),
         ("a CROSS JOIN d FULL JOIN s ON s.id = a.id WHERE a.v = d.id", "a and d. Join d after a, with ON a.v = d.id"),
         ("(SELECT a.v, d.id FROM a, d) WHERE v = id", "a and d. Unless it needs them all, join them with an ON that"),
     ],
@@ -157,6 +216,21 @@ def test_state_with_all_pairs_continues(tmp_path, monkeypatch, source):
 def test_a_stored_cross_product_gets_a_warning(tmp_path, source, warning):
     (given,) = Query(f"{declare(tmp_path)} SELECT count(*) FROM {source}").warnings
     assert given.startswith(f"the query stores every pair of rows from {warning}")
+
+
+@pytest.mark.slow
+def test_the_order_that_the_warning_names_stores_only_matches(tmp_path, monkeypatch):
+    tables = declare(tmp_path)
+    written = "SELECT a.id, d.id FROM d JOIN e ON d.id = e.v JOIN a ON lower(a.k) = e.k"
+    (warning,) = Query(tables + written).warnings
+    assert "Join the tables in the order a, e, d, each with an ON that compares it with an earlier one" in warning
+    advised = tables + "SELECT a.id, d.id FROM a JOIN e ON lower(a.k) = e.k JOIN d ON d.id = e.v"
+    counts = count_stored_rows(monkeypatch)
+    with cluster_to_kill_in() as cluster:
+        cluster.submit(topology_of(advised))
+        cluster.advance(3)
+    assert logged() == bag(in_duckdb(tmp_path, written))
+    assert (max(counts.values()), Query(advised).warnings) == (len(ROWS), ())
 
 
 def test_a_deliberate_cross_product_can_do_without_the_warning(tmp_path):
