@@ -156,6 +156,12 @@ def test_nanoseconds_do_not_depend_on_neighbours(other_kind, kind, form, text, n
         assert (seen[0] if kind.endswith("]") else seen).value == nanoseconds
 
 
+def test_a_time_beyond_the_range_of_nanoseconds_is_shown_as_text():
+    decoder = get_decoder("TIMESTAMP_NS")
+    _, [(_, _, error)] = decoder.decode([make_block(decoder, [b'{"the_value":"9999-12-31T00:00:00.123456789"}'])])
+    assert "'9999-12-31T00:00:00.123456789' is not a valid TIMESTAMP_NS" in str(error)
+
+
 def decode_by_scanner(decoder, records, times=None):
     """Return the rows, after checking that they are those of Python, and that the scanner alone has read them."""
     blocks = [make_block(decoder, [json.dumps(record).encode() for record in records], times=times)]
