@@ -11,6 +11,7 @@ from benchmarks import async_state, browsing, control, large_cluster, latency, m
 from benchmarks.harness import Cluster, Wish
 from benchmarks.pauses import pauses
 from benchmarks.results import Result
+from benchmarks.separate_jobs import count_separately
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,6 +27,8 @@ class Benchmark:
 BENCHMARKS: dict[str, Benchmark] = {
     "word-count": Benchmark(throughput.word_count),
     "word-count-batch": Benchmark(partial(throughput.word_count, door="batch", name="word-count-batch")),
+    "word-count-dicts": Benchmark(partial(throughput.word_count, door="dicts", name="word-count-dicts")),
+    "word-count-separate": Benchmark(count_separately),
     "word-count-combined": Benchmark(state.combined),
     "hot-key": Benchmark(state.hot_key, workers=2, seconds=4.0),
     "state": Benchmark(state.state, seconds=5.0),

@@ -45,6 +45,9 @@ def compare(rounds: int, acking: bool = True, only: str = "", seconds: float | N
                 measure, bench, workers=workers, acking=acking, warm_up_s=WARM_UP_S, checkpoints_min=CHECKPOINTS_MIN
             )
             engines[f"storm_{workers}"] = partial(measure_storm, topology, bench, workers)
+        if acking and job == "each":
+            engines["rainband_separate"] = partial(measure, "word-count-separate", warm_up_s=WARM_UP_S)
+            engines["rainband_dicts"] = partial(measure, "word-count-dicts", warm_up_s=WARM_UP_S)
         if not acking:
             engines["bytewax"] = partial(bytewax_peer.run, bench, count="batch")
             engines["loop"] = lambda seconds: floor.run(bench, seconds=seconds / 10)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import AbstractContextManager
 
 from benchmarks.harness import Cluster, Outcome, Wish
 from benchmarks.peers.corpus import corpus, lines_file
@@ -16,10 +17,17 @@ PENDING = (1, 1000, 1_000_000)
 
 
 def word_count(
-    cluster: Cluster, wish: Wish, *, door: str = "each", name: str = "word-count", spouts: int = 1, bolts: int = 2
+    cluster: Cluster,
+    wish: Wish,
+    *,
+    door: str = "each",
+    name: str = "word-count",
+    spouts: int = 1,
+    bolts: int = 2,
+    feed: AbstractContextManager[object] | None = None,
 ) -> Result:
     """Words counted, with `bolts` tasks that split and count. `door`: "each" calls execute, "batch" execute_batch."""
-    outcome = cluster.run("words.py", [wish.flag, str(lines_file()), door, str(spouts), str(bolts)], wish)
+    outcome = cluster.run("words.py", [wish.flag, str(lines_file()), door, str(spouts), str(bolts)], wish, feed=feed)
     lost, duplicated = miscounted(outcome)
     window = outcome.window
     per = window.executed["count"] / window.executed["split"]

@@ -63,6 +63,14 @@ class Split(Bolt):
             self.emit([word])
 
 
+class SplitIntoDicts(Split):
+    """Emits each word as a dict."""
+
+    def execute(self, tup: Tuple) -> None:
+        for word in tup["line"].split():
+            self.emit({"word": word})
+
+
 class Count(Bolt):
     """How often each word came."""
 
@@ -150,12 +158,12 @@ def by_second(directory: str, path: str) -> Topology:
 
 def topology(directory: str, acking: str, path: str, door: str, spouts: str = "1", bolts: str = "2") -> Topology:
     """`door`: "each" for emit and execute, "batch" for emit_many and execute_batch, "state" to count with state,
-    "combined" to count with `aggregates.Count`.
+    "combined" to count with `aggregates.Count`, "dicts" to emit dicts.
     """
     builder = TopologyBuilder("word-count")
     lines = LinesBatch if door == "batch" else Lines
     builder.set_spout("lines", lines(directory, acking == "yes", path), parallelism=int(spouts))
-    split = SplitBatch() if door == "batch" else Split()
+    split = {"batch": SplitBatch(), "dicts": SplitIntoDicts()}.get(door, Split())
     counts = {"batch": CountBatch(directory), "state": CountState(), "combined": aggregates.Count()}
     count = counts.get(door, Count(directory))
     builder.set_bolt("split", split, parallelism=int(bolts)).shuffle_grouping("lines")

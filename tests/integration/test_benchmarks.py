@@ -20,7 +20,7 @@ KEYS = {
     "name", "workers", "acking", "tuples_per_s", "acked_per_s", "latency_ms", "cpu_s_per_million", "rss_mb_max",
     "lost", "duplicated", "compiled", "python", "versions",
 }  # fmt: skip
-OTHER_SHAPES = ["word-count-batch", "chain", "fan-out", "skew"] if LONG else []
+OTHER_SHAPES = ["word-count-batch", "word-count-dicts", "chain", "fan-out", "skew"] if LONG else []
 
 long = pytest.mark.skipif(not LONG, reason="the word count tests the same harness; set RAINBAND_LONG=1")
 
@@ -49,6 +49,13 @@ def test_throughput(bench: str, workers: str) -> None:
     assert found["acked_per_s"] > 0
     assert set(found["latency_ms"]) == {"p50", "p99", "p999"}
     assert found["cpu_s_per_million"] > 0
+
+
+@long
+def test_separate_jobs_are_added_up() -> None:
+    found = run("word-count-separate")
+    assert found["workers"] == len(found["cores_by_worker"]) == 2
+    assert found["acked_per_s"] > 0
 
 
 @long
