@@ -351,6 +351,16 @@ class SpoutProgress:
         }
         return min(counting, key=lambda name: counting[name], default="")
 
+    def find_silent_holder(self, behind: str) -> str:
+        """Return the silent partition that holds the watermark although the partition `behind` is past it, or ''.
+
+        Only a row makes the watermark pass a silent partition, which may return first with rows that are not late yet.
+        """
+        if behind not in self.partitions or self.partitions[behind][0] <= self.watermark:
+            return ""
+        heard_at = {name: at for name, (watermark, at) in self.partitions.items() if watermark <= self.watermark}
+        return max(heard_at, key=lambda name: heard_at[name], default="")
+
     def unread_now(self) -> Collection[str]:
         """The partitions that may have rows that were not read yet."""
         if self.unread is None:

@@ -20,6 +20,8 @@ from rainband import (
     WindowedBolt,
 )
 from rainband.client.running import Running
+from rainband.sources import FileSpout
+from rainband.streams import StreamBuilder
 
 
 class Clicks(ReliableSpout):
@@ -105,3 +107,30 @@ def test_a_client_without_the_classes_of_a_state_sees_it_as_json(monkeypatch: py
         assert client.state("accounts", "page 1") == {"account": Account(Decimal(50)), "clicks": 100}
         monkeypatch.delattr(sys.modules[__name__], "Account")
         assert client.state("accounts", "page 1") == {"account": {"total": "50.0"}, "clicks": 100}
+
+
+def test_an_idle_file_is_named_for_as_long_as_it_holds_the_watermark(tmp_path):
+    def append(name, *times):
+        with (tmp_path / name).open("a") as file:
+            file.write("".join(f'{{"at": {at}}}\n' for at in times))
+
+    append("oldest.jsonl", 0)
+    builder = StreamBuilder("minutes")
+    rows = builder.source(FileSpout(f"{tmp_path}/*.jsonl", event_time="at", follow=True), name="rows")
+    rows.window(Tumbling(60), lateness_s=0).count(name="count")
+    with LocalCluster(virtual_clock=True) as cluster:
+        running = cluster.submit(builder.create_topology())
+        cluster.advance(20)
+        append("old.jsonl", 5)
+        cluster.advance(15)
+        append("old.jsonl", 10)
+        cluster.advance(20)
+        append("recent.jsonl", 1000, 2000)
+        cluster.advance(20)
+        assert running.statistics().standstill.endswith("/old.jsonl, which is idle, until any partition has a row.")
+
+        append("old.jsonl", 20)
+        cluster.advance(5)
+        now = running.statistics()
+        assert (now.late, now.components["rows"].event_clock.clock) == (0, 20)
+        assert now.components["rows"].event_clock.held_by.endswith("/old.jsonl")
