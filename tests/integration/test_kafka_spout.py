@@ -17,7 +17,7 @@ from servers.kafka import CLUSTER, KafkaBroker
 from kit import notes, queries, waiting
 from kit.connectors import read_bounded, until
 from kit.items import EVENTS, check_items
-from kit.reading import keeping, kept
+from kit.reading import check_divided_in_order, check_first_window, count_in_windows, keeping, kept
 from kit.registry import Registry
 from rainband import Bolt, LocalCluster, State, StatefulBolt, Tumbling
 from rainband.connections.kafka import committed_offsets
@@ -116,12 +116,12 @@ def count_in_stream(topic, window_s=5):
     return builder.create_topology()
 
 
-def count_in_sql(topic):
+def count_in_sql(topic, idle_s=2):
     from rainband.sql import Query
 
     return Query(f"""
         CREATE TABLE orders ("at" TIMESTAMP, WATERMARK FOR "at" AS "at") WITH (
-            connector = 'kafka', topic = '{topic.name}', servers = '{topic.servers}', idle_s = 2);
+            connector = 'kafka', topic = '{topic.name}', servers = '{topic.servers}', idle_s = {idle_s});
         SELECT count(*) FROM TUMBLE(orders, "at", INTERVAL 5 SECOND)
         GROUP BY window_start, window_end""").topology()
 
@@ -156,6 +156,37 @@ def test_partitions_that_end_in_transaction_markers_become_idle(broker, cluster)
     waiting.WRITTEN.clear()
     cluster.submit(count_in_stream(topic, window_s=2)).wait_until(lambda _: waiting.written(), 60)
     assert waiting.written() == [(3,)]
+
+
+def test_one_number_divides_the_partitions_and_keeps_each_in_order(broker, cluster):
+    topic = Topic(broker, 3)
+    for partition in range(3):
+        topic.send([json.dumps({"id": number}) for number in range(partition, 90, 3)], partition=partition)
+    check_divided_in_order(cluster, topic.spout(["id"]), keys=3, count=90)
+
+
+def test_a_task_from_one_number_holds_no_watermark_without_a_partition(broker, cluster):
+    topic = Topic(broker)
+    topic.send(range(30))
+    check_first_window(cluster, topic.spout(event_time="n"))
+
+
+def test_the_spare_task_of_a_query_holds_no_watermark(broker, cluster):
+    topic = Topic(broker)
+    topic.send([json.dumps({"at": f"2026-01-01 00:00:{second:02}"}) for second in range(30)])
+    topology = count_in_sql(topic, idle_s=3600).with_config({"topology.parallelism": 2})
+    assert topology.plan.components["orders"].tasks == 2
+    cluster.submit(topology).wait_until(lambda now: now.components["result"].executed, 60)
+
+
+def test_a_task_from_the_code_holds_the_watermark_and_is_named(broker, cluster):
+    topic = Topic(broker)
+    topic.send(range(30))
+    running = cluster.submit(count_in_windows(topic.spout(event_time="n"), parallelism=2))
+    now = running.wait_until(lambda now: now.emitted >= 30 and running.errors(), 60)
+    assert not now.components["closed"].executed
+    (notice,) = running.errors()
+    assert f"task {notice.task} has no file or partition, so windows and timers wait 3600 s" in notice.error
 
 
 def test_the_table_of_a_lookup_has_caught_up_before_an_open_transaction(broker, cluster):

@@ -17,7 +17,7 @@ from kit.pulsar import SUBSCRIPTION, Topics, pulsar
 from kit.queue_contract import QueueContract, collect, wait_until_deleted, write_rows
 from kit.queue_jobs import Record, recorded, recording
 from kit.queues import ids_in, numbered, serving_queues
-from kit.reading import keeping, kept
+from kit.reading import check_divided_in_order, check_first_window, keeping, kept
 from kit.server_pages import follow
 from kit.sinks import FAULTS_S
 from rainband import LocalCluster
@@ -137,6 +137,19 @@ def test_several_topics_and_new_partitions(service, local):
     service.administer("POST", first, "partitions", 2)
     service.send(f"{first}-partition-1", numbered(1, 2))
     until(lambda: kept(running) == [(0,), (1,)], running.errors)
+
+
+def test_one_number_divides_the_partitions_and_keeps_each_in_order(service, local):
+    name = service.create(partitions=3)
+    for number in range(3):
+        service.send(f"{name}-partition-{number}", numbered(0, 90)[number::3])
+    check_divided_in_order(local, service.spout(name), keys=3, count=90)
+
+
+def test_a_task_without_a_partition_does_not_delay_windows(service, local):
+    name = service.create(partitions=0)
+    service.send(name, numbered(0, 30))
+    check_first_window(local, service.spout(name, event_time="id"))
 
 
 def test_a_new_subscription_begins_at_start(service, local):

@@ -59,6 +59,10 @@ class LeasedQueue:
         """Say whether `topology.parallelism` may give its spout more tasks."""
         return QUEUE
 
+    def _has_empty_share(self) -> bool:
+        """Whether the server gives all messages to other tasks."""
+        return False
+
     def reads_from(self) -> Mapping[str, str | Sequence[str]]:
         """Identify the queue, as `Source.reads_from` does."""
         return {}

@@ -103,6 +103,9 @@ class LeasedSource(MessageSource):
         division = self.queue._choose_division()
         return replace(super()._describe_source(), has_broker=True, redelivers=True, division=division)
 
+    def _has_empty_share(self) -> bool:
+        return self.queue._has_empty_share()
+
     def reads_from(self) -> Mapping[str, str | Sequence[str]]:
         return self.queue.reads_from()
 

@@ -50,6 +50,10 @@ class PulsarQueue(LeasedQueue):
         """Only an exclusive subscription always gives a key's messages to one task."""
         return DIVIDES if self.subscription.kind == "exclusive" else QUEUE
 
+    def _has_empty_share(self) -> bool:
+        session = self.session
+        return session is not None and not session.partitions
+
     def reads_from(self) -> dict[str, str | list[str]]:
         return {**self.address.place(), "topic": list(self.subscription.topics), "subscription": self.subscription.name}
 

@@ -21,7 +21,7 @@ from kit.items import EVENTS, check_items
 from kit.logins import SECRET, Login, SinkProbe, SpoutProbe, check_login
 from kit.notes import Note, notes
 from kit.queries import WRITTEN, Collect, written
-from kit.reading import keeping, kept
+from kit.reading import check_divided_in_order, keeping, kept
 from kit.relay import Relay
 from kit.sinks import tuples
 from rainband import Batch, FailTuple, LocalCluster, UsageError
@@ -518,3 +518,13 @@ def test_items_survive_a_kill(server, tmp_path, has_state):
     spout = stream.spout(format=EVENTS)
     with LocalCluster() as cluster:
         check_items(cluster, tmp_path, spout, lambda body: stream.send([body]), has_state, replays=True)
+
+
+def test_one_number_divides_the_subjects_and_keeps_each_in_order(server):
+    stream = Stream(server)
+    for number, subject in enumerate("abc"):
+        stream.send(notes(0, 90)[number::3], to=subject)
+    subjects = [f"{stream.name}.{subject}" for subject in "abc"]
+    with LocalCluster() as cluster:
+        spout = NatsSpout(stream.name, url=server.url, subjects=subjects, outputs=["id"])
+        check_divided_in_order(cluster, spout, keys=3, count=90)

@@ -11,8 +11,9 @@ from servers.brokers import Redis
 
 from kit.connectors import check_failing, check_query, one_more, piped, read_bounded, reading, serving, survive, until
 from kit.notes import Note, notes
+from kit.reading import check_divided_in_order
 from kit.sinks import FAULTS_S, prepared, tuples, writing
-from rainband import Batch, FailTuple, run_bolt
+from rainband import Batch, FailTuple, LocalCluster, run_bolt
 from rainband.formats import Json
 from rainband.sinks import RedisSink
 from rainband.sinks.redis import PART_ROWS
@@ -45,6 +46,14 @@ def test_a_bounded_run_ends_at_the_present_last_entry(server, client):
     spout = RedisStreamSpout("in", url=server.url, of=Note)
     assert read_bounded(spout, lambda: add(client, notes(50, 60))) == notes(0, 50)
     assert read_bounded(RedisStreamSpout("in", url=server.url, of=Note, start="latest")) == []
+
+
+def test_one_number_divides_the_streams_and_keeps_each_in_order(server, client):
+    streams = [f"in-{number}" for number in range(3)]
+    for number, stream in enumerate(streams):
+        add(client, notes(0, 90)[number::3], stream)
+    with LocalCluster() as cluster:
+        check_divided_in_order(cluster, RedisStreamSpout(streams, url=server.url, outputs=["id"]), keys=3, count=90)
 
 
 def test_conformance_over_tls(server, client):

@@ -13,7 +13,7 @@ import pytest
 from kit.connectors import reading, until
 from kit.kinesis import SECRETS, THROTTLED, by_key, serving_kinesis, spout_of
 from kit.notes import Note, notes
-from kit.reading import keeping, kept
+from kit.reading import check_divided_in_order, keeping, kept
 from kit.sinks import FAULTS_S, tuples
 from rainband import Batch, FailTuple, LocalCluster, TopologyContext, UsageError
 from rainband.sinks import KinesisSink
@@ -52,6 +52,16 @@ def test_each_key_keeps_its_order_through_splits_and_merges(kinesis):
         until(lambda: len(kept(running)) >= 120, running.errors)
         assert by_key(kept(running)) == by_key(notes(0, 120))
         assert not running.errors()
+
+
+def test_one_number_divides_the_shards_and_keeps_each_key_in_order(kinesis):
+    name = kinesis.create(2)
+    kinesis.send(name, notes(0, 60))
+    kinesis.split(name)
+    kinesis.send(name, notes(60, 120))
+    with LocalCluster(secrets=SECRETS) as cluster:
+        spout = KinesisSpout(name, outputs=["id"], poll_s=0.25, **kinesis.where)
+        check_divided_in_order(cluster, spout, keys=7, count=120)
 
 
 def aggregate(rows, keys=("even", "odd"), hash_key=None):
