@@ -165,6 +165,41 @@ def find_keyed_step(arena, name):
     return next(component.id for component in plan.components.values() if component.key_fields and component.waits)
 
 
+def test_after_a_downgrade_a_job_with_one_number_runs_and_can_be_replaced_or_killed(tmp_path, previous_release):
+    (tmp_path / "code").mkdir()
+    (tmp_path / "code/job.sql").write_text(f"SELECT buyer, count(*) FROM '{tmp_path}/*.jsonl' GROUP BY buyer")
+    append_rows(tmp_path / "rows.jsonl", range(ROWS_PER_STEP))
+    daemons = ["supervisor-1", "nimbus"]
+
+    def call(prefix, *words):
+        words = [*prefix, sys.executable, "-P", "-m", "rainband", *words, "--nimbus", arena.address]
+        done = subprocess.run(words, cwd=tmp_path / "code", capture_output=True, text=True, check=False)
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout + done.stderr
+
+    with Arena(tmp_path / "cluster", settings=QUICK) as arena:
+        assert "2 tasks" in call([], "submit", "job.sql", "--name", "replaced", "-p", "2")
+        call([], "submit", "job.sql", "--name", "killed")
+        assert "With -p 2:" in call([], "rebalance", "killed", "-p", "2")
+        for daemon in daemons:
+            arena.terminate(daemon)
+        for pid in arena.workers().values():
+            os.kill(pid, signal.SIGTERM)
+        wait(lambda: not arena.workers(), PATIENCE_S, "the new workers keep running")
+        arena.prefix.update(dict.fromkeys(daemons, previous_release.prefix))
+        arena.start(*daemons)
+        arena.wait_supervisors(1)
+
+        listed = call(previous_release.prefix, "list")
+        assert "replaced" in listed
+        assert "killed" in listed
+        arena.client.topology("killed").wait_running(PATIENCE_S)
+        call(previous_release.prefix, "kill", "killed", "-w", "0")
+        call(previous_release.prefix, "submit", "job.sql", "--name", "replaced", "--replace")
+        arena.client.topology("replaced").wait_running(PATIENCE_S)
+        assert "killed" not in call(previous_release.prefix, "list")
+
+
 def test_a_rolling_upgrade_with_drains(tmp_path, previous_release, expected):
     jobs = Jobs(tmp_path, follow=True)
     hosts = ["supervisor-1", "supervisor-2"]

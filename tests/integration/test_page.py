@@ -7,12 +7,15 @@ from collections.abc import Iterator
 
 import pytest
 
+from kit import scaled_jobs
 from kit.browser import Browser, chromium
 from kit.editing import User
 from kit.own_network import own_network
 from kit.placed import project_module
 from rainband.config.settings import Config
 from rainband.local.cluster import LocalCluster
+from rainband.sinks import FileSink
+from rainband.streams import StreamBuilder
 from rainband.ui.server import PageServer
 
 shop, sales, mistaken = project_module("shop"), project_module("sales"), project_module("mistaken")
@@ -155,6 +158,26 @@ def test_an_order_is_confirmed_and_then_carried_out(address: str, browser: Brows
         browser.run("document.querySelector('dialog .sure').click()")
         browser.until_true(f"document.querySelector('.status').innerText === '{status}'")
         browser.until_true("!document.querySelector('dialog')")
+
+
+def test_one_number_is_previewed_and_then_rescales(address, browser, cluster, tmp_path):
+    scaled_jobs.write_orders(tmp_path)
+    builder = StreamBuilder("firsts")
+    rows = builder.source(scaled_jobs.spout(tmp_path), name="rows")
+    rows.key_by("user").first(name="first").write(FileSink(tmp_path / "out"), name="out")
+    running = cluster.submit(builder.create_topology())
+    running.wait_drained(120)
+    browser.open(f"{address}#/topology/firsts/")
+    user = User(browser)
+    browser.run(f"{user.element('button', 'Rebalance')}.click()")
+    browser.run(f"{user.element('input[name=parallelism]')}.focus()")
+    browser.type("2")
+    for expected in ("rainband rebalance firsts -p 2", "first; out", "'first' needs the files in order"):
+        browser.until_text(expected)
+    browser.run("document.querySelector('dialog .sure').click()")
+    now = running.wait_until(lambda now: now.workers_running == 2, 120)
+    assert [now.components[name].tasks for name in ("rows", "first", "out")] == [1, 2, 2]
+    running.kill(wait_s=0)
 
 
 def test_event_time_state_and_checkpoints_are_shown(address: str, browser: Browser, cluster: LocalCluster) -> None:

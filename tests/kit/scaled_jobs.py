@@ -139,6 +139,27 @@ def finer_windows(folder):
     return finish(folder, counts.map(lambda window: {"user": window.key[0], "end": window.end}), table(folder))
 
 
+def add_in_order(total, order):
+    return {**order, "cents": (total["cents"] * 31 + order["cents"]) % 1000}
+
+
+def reduced(folder):
+    return finish(folder, orders(folder).key_by("user").reduce(add_in_order).final())
+
+
+def hundreds(order):
+    return order["cents"] // 300
+
+
+def ties(folder):
+    return finish(folder, orders(folder).map(parse).key_by("user").max_by(hundreds).final())
+
+
+def ties_in_windows(folder):
+    minutes = orders(folder, event_time="at").map(parse).key_by("user").window(Tumbling(60), lateness_s=5)
+    return finish(folder, minutes.min_by(hundreds))
+
+
 def make_saver(folder):
     def save(order):
         """Stands for a PUT request."""
@@ -287,6 +308,7 @@ def sql_top(folder):
 
 
 STREAMS = [totals, convert, one_file, balances, outliers, equal_times, deduplicate, mirror, candles, top_counts]
+STREAMS += [reduced, ties, ties_in_windows]
 STREAMS += [sessions, silence, finer_windows, calls, map_in_one_task, callable_object]
 CLASSES = [classes, divisible_state, divisible_windows, built_in_bolt]
 QUERIES = [sql_totals, sql_windows, sql_keyed_source, sql_mirror, sql_last, sql_any_value, sql_first_row, sql_lag]

@@ -273,6 +273,13 @@ def test_jobs_keep_their_text_and_do_not_restart_the_daemons(plane, tmp_path):
     assert container["args"][-5:] == ["-c", "app.limit=20000000", "--", "a: b", "20000000"]
 
 
+def test_a_job_is_scaled_with_one_number(plane, tmp_path):
+    job = {"target": "a.py", "files": {"a.py": ""}, "config": {"topology.parallelism": 2}}
+    objects = render(plane, tmp_path, yaml.safe_dump({"jobs": {"a": job}}))
+    (container,) = objects["Job", "own-submit-a"]["spec"]["template"]["spec"]["containers"]
+    assert container["args"][-3:] == ["-c", "topology.parallelism=2", "--"]
+
+
 def test_alert_rules_and_the_dashboard_can_be_installed(plane, tmp_path):
     objects = render(plane, tmp_path, "monitoring: {alerts: {enabled: true}, dashboard: {enabled: true}}")
     shipped = CHART.parents[1] / "rainband" / "ui" / "monitoring"
