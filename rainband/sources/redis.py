@@ -201,11 +201,17 @@ class StreamReader(Reader):
             self._follow(change, extent)
             return self.read(limit)
         self.verified_on = self.redis.connects
+        stop = order(self.source.stops[stream]) if self.source.ends else None
+        is_cut_off = False
+        if stop is not None and entries and order(entries[-1][0].decode()) > stop:
+            # The position must stay before the later entries, because the next run continues there.
+            entries = [entry for entry in entries if order(entry[0].decode()) <= stop]
+            is_cut_off = True
         count = self._count_before(extent)
         if count is not None:
             count += len(entries)
-        if len(entries) == limit:
-            end = entries[-1][0].decode()
+        if len(entries) == limit or is_cut_off:
+            end = entries[-1][0].decode() if entries else last
         else:
             if count is not None and extent.added is not None:
                 self._report_missed(extent.added - count)
@@ -213,10 +219,8 @@ class StreamReader(Reader):
         newest = mark_of(entries[-1]) if entries else found.newest
         first = extent.first_mark or known.first
         self.position = (end, count, known.oldest or first, first, newest if id_in(newest) == end else "")
-        if self.source.ends:
-            stop = order(self.source.stops[stream])
+        if stop is not None:
             self.ended = len(entries) < limit or order(end) >= stop
-            entries = [entry for entry in entries if order(entry[0].decode()) <= stop] if self.ended else entries
         self.trickle.note_read(len(entries), is_emptied=len(entries) < limit)
         if not entries:
             return ()

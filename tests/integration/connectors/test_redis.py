@@ -56,6 +56,19 @@ def test_one_number_divides_the_streams_and_keeps_each_in_order(server, client):
         check_divided_in_order(cluster, RedisStreamSpout(streams, url=server.url, outputs=["id"]), keys=3, count=90)
 
 
+def test_the_next_bounded_run_gets_the_entries_that_came_during_the_last(server, client):
+    add(client, notes(0, 5))
+    spout = RedisStreamSpout("in", url=server.url, of=Note)
+    spout.make_source().stop_at_end()
+    with reading(spout) as source:
+        add(client, notes(10, 15))
+        assert source.read() == notes(0, 5)
+        assert source.reader.ended
+    spout.make_source().stop_at_end()
+    with reading(spout, source.reader.position) as source:
+        assert (source.read(), source.errors) == (notes(10, 15), [])
+
+
 def test_conformance_over_tls(server, client):
     add(client, [*notes(0, 20), ("x", "bad")])
     add(client, notes(20, 30), "more")

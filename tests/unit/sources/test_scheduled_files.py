@@ -8,7 +8,7 @@ import pytest
 
 from rainband import InvalidTopology, TopologyBuilder
 from rainband.cli.main import run
-from rainband.sources import GeneratedSpout, PostgresChanges, ScheduleSpout, SqlSpout
+from rainband.sources import GeneratedSpout, KinesisSpout, PostgresChanges, ScheduleSpout, SqlSpout
 from rainband.sources.files.source import FileSource
 
 pytestmark = pytest.mark.slow
@@ -143,6 +143,7 @@ def test_a_sql_table_that_is_not_followed_ends_with_a_warning(job):
     [
         lambda: PostgresChanges("orders", url="postgresql://localhost/shop", outputs=["n"]),
         lambda: SqlSpout("SELECT n FROM orders", url="sqlite:///shop.db", growing="n", outputs=["n"]),
+        lambda: KinesisSpout("orders", region="eu-west-1", outputs=["n"]),
         lambda: ScheduleSpout(every_s=60),
         lambda: GeneratedSpout(outputs=["n"]),
     ],
