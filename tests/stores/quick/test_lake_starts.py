@@ -188,3 +188,21 @@ def test_a_table_that_was_only_unreachable_is_read_from_the_first_start(tmp_path
     miss_the_table(topology, tmp_path / "state")
     os.rename(elsewhere.place, lake.place)
     assert follow_until(topology, tmp_path / "state", (2, 20)) == [(2, 20)]
+
+
+def test_a_sql_window_that_spans_runs_that_catch_up_has_all_its_rows(lake, tmp_path):
+    lake.create(ORDERS)
+    totals = Delta(tmp_path / "totals")
+    script = f"""
+        CREATE TABLE orders (id BIGINT, cents BIGINT, placed AS to_timestamp(id), WATERMARK FOR placed AS placed)
+        WITH ({lake.options}, catch_up = true);
+        CREATE TABLE totals (cents BIGINT) WITH ({totals.options});
+        INSERT INTO totals
+        SELECT sum(cents)::BIGINT FROM TUMBLE(orders, placed, INTERVAL 1 MINUTE) GROUP BY window_start
+    """
+    for rows, expected in [([(1, 1), (61, 20)], [(1,)]), ([(62, 30), (121, 400)], [(1,), (50,)])]:
+        lake.append(*rows)
+        with LocalCluster(state=tmp_path / "state") as cluster:
+            statistics = cluster.submit(Query(script).topology(), config=QUICK).wait_drained(60)
+        assert (totals.rows(), statistics.late) == (expected, 0)
+        assert "for the next run" in statistics.diagnosis.text
