@@ -181,3 +181,17 @@ def test_without_event_times_the_last_to_arrive_is_last_even_after_a_deploy(clus
     assert last_of(Undated(ROWS[:2], ends=False)) == {"open": 5, "close": 3}
     assert last_of(Rows(ROWS[:3], ends=False)) == {"open": 5, "close": 9}  # whose times lie before the clock's
     assert last_of(Undated(ROWS, ends=False)) == {"open": 5, "close": 4}
+
+
+@pytest.mark.parametrize("before", ["join", "left_join"])
+def test_a_join_that_becomes_outer_knows_which_kept_elements_were_matched(cluster, before):
+    def join(method, ends):
+        builder = StreamBuilder("job")
+        left = builder.source(Rows(ROWS[:1], ends), name="left").key_by("key")
+        right = builder.source(Rows(ROWS[1:3], ends), name="right").key_by("key")
+        pairs = getattr(left, method)(right, (0, 1), LATENESS_S, name="pairs")
+        pairs.map(lambda pair: {"value": [pair.left and pair.left["n"], pair.right["n"]]}).write(Log(), name="log")
+        return deploy(cluster, builder.create_topology())
+
+    assert join(before, ends=False) == [[5, 3]]
+    assert join("outer_join", ends=True) == [[None, 9]]
