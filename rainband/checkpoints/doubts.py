@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 
 from rainband.checkpoints.bases import UNKNOWN
 from rainband.checkpoints.mapping import StateMapping
+from rainband.checkpoints.moved_steps import list_twins
 from rainband.topology.plan import ComponentPlan
-
-QUERY_NUMBER = re.compile(r"_\d+$")
 
 
 def find_doubts(mapping: StateMapping) -> Iterator[tuple[str, str]]:
@@ -27,27 +25,29 @@ def find_doubts(mapping: StateMapping) -> Iterator[tuple[str, str]]:
 
 def find_steps_matched_by_order(mapping: StateMapping) -> Iterator[str]:
     """Yield a notice for a query's steps with equal layouts, if one of the plans cannot tell them apart."""
-    twins: dict[tuple[str, str], list[str]] = {}
-    for name, new in sorted(mapping.new.components.items()):
-        if new.is_sql and new.states:
-            twins.setdefault((QUERY_NUMBER.sub("", name), str(new.layout)), []).append(name)
-    for names in twins.values():
-        if len(names) > 1 and any(_may_have_moved(mapping, name) for name in names):
+    if all(any(step.basis for step in plan.components.values()) for plan in (mapping.old, mapping.new)):
+        return
+    old_twins = list_twins(mapping.old)
+    for kind, twins in list_twins(mapping.new).items():
+        before = old_twins.get(kind, {})
+        edited = [name for name in twins if before.get(name, twins[name]) != twins[name]]
+        is_unsure = any(mapping.keeps_state(name) and (name, "") not in mapping.renamed for name in edited)
+        if is_unsure and len(twins) > 1:
             yield (
-                f"{', '.join(map(repr, names))} get their state by their order in the script, because one version, or "
+                f"{', '.join(map(repr, twins))} get their state by their order in the script, because one version, or "
                 "Nimbus, is of a release before 0.17.0. If their statements have changed places, use --rename-state, "
                 "or deploy them in the old order first"
             )
 
 
-def _may_have_moved(mapping: StateMapping, name: str) -> bool:
-    old = mapping.old.components.get(name)
-    new = mapping.new.components[name]
-    if old is None or (old.basis and new.basis) or (name, "") in mapping.renamed or not mapping.keeps_state(name):
-        return False
-    old_statements = mapping.old.components[old.inputs[0].component]
-    new_statements = mapping.new.components[new.inputs[0].component]
-    return old_statements.digest != new_statements.digest
+def find_added_aggregates(mapping: StateMapping) -> Iterator[str]:
+    """Yield a notice for each window whose `agg` gains aggregates. Without a window, that is refused."""
+    for name, old in sorted(mapping.old.components.items()):
+        if not (old.basis and old.basis.slots and "window" in old.layout and mapping.keeps_state(name)):
+            continue
+        new = mapping.new.components[mapping.component(name)]
+        if added := [slot for slot in (new.basis or UNKNOWN).slots if slot not in old.basis.slots]:
+            yield f"'{new.id}' gives None for {', '.join(added)} in the windows that are already open"
 
 
 def _find_timers_left_behind(mapping: StateMapping, old: ComponentPlan) -> Iterator[tuple[str, str]]:
@@ -75,9 +75,15 @@ def _find_unsure_meanings(mapping: StateMapping, old: ComponentPlan, new: Compon
         if is_renamed or not meaning.is_certain:
             fix = f"If they do not mean the same, deploy with --drop-state {old.id}"
             yield new.id, f"{meaning.change}. {fix if meaning.may_be_harmless else meaning.fix}"
-    if not is_renamed and mapping.steps.has_lost_name(old.id) and not mapping.steps.find_successor(old.id):
-        change = f"the automatic name '{old.id}' now refers to a step with other sources or sinks, which gets its state"
-        yield new.id, f"{change}. If that is another step, deploy with --drop-state {old.id}"
+    if is_renamed:
+        return
+    fix = f"If that is another step, deploy with --drop-state {old.id}"
+    if mapping.steps.has_lost_name(old.id):
+        if not mapping.steps.find_successor(old.id):  # otherwise the deploy is refused
+            change = f"the automatic name '{old.id}' now refers to a step with other sources or sinks"
+            yield new.id, f"{change}, which gets its state. {fix}"
+    elif mapping.steps.has_other_spouts(old.id):
+        yield new.id, f"'{old.id}' now reads only other sources, but keeps its state. {fix}"
 
 
 def _find_other_time(mapping: StateMapping, old: ComponentPlan, new: ComponentPlan) -> Iterator[tuple[str, str]]:

@@ -20,6 +20,10 @@ class Basis(msgspec.Struct, frozen=True, omit_defaults=True):
     """The input fields behind each of its keys and totals."""
     computed: tuple[str, ...] = ()
     """Those in `made_from` that an expression computes, so that other fields may give the same values."""
+    slots: tuple[str, ...] = ()
+    """The aggregates of an `agg`, such as "sum(cents)"."""
+    start: str = ""
+    """The kind of value with which an `aggregate` starts, such as "number" or "list"."""
     among: tuple[str, ...] = ()
     """All fields of a bolt's input, or the columns of a query's source."""
     timers: tuple[str, ...] = ()

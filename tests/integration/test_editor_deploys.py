@@ -227,6 +227,35 @@ def test_the_page_and_the_canvas_show_the_same_steps_on_a_narrow_screen_too(shop
 
 
 @pytest.mark.skipif(not LONG, reason="set RAINBAND_LONG=1")
+def test_a_refused_state_is_kept_through_a_deploy_and_a_rollback(shop):
+    shop.ensure_runs()
+    browser, user = shop.browser, shop.user
+    until(lambda: shop.stored() == {"ann": 101, "ben": 5})
+    shop.open()
+    shop.type(shop.text.replace("output", "results").replace("'sqlite',", "'sqlite', table = 'output',"))
+    user.click("Canvas")
+    user.click("Deploy")
+    browser.until_text("Keep that state, drop it, or start from the beginning.")
+    shop.look("keep")
+    user.click("Keep its state")
+    browser.until_text("The cluster would accept this flow")
+    assert "Starting without state" not in shop.dialog()
+    user.click("In a terminal")
+    assert "--rename-state output-totals=results-totals" in shop.dialog()
+    shop.look("kept")
+    user.click("Replace")
+    browser.until_text("No undeployed changes")
+
+    user.click("Roll back")
+    user.click("Keep its state")
+    browser.until_text("The change applies only to new rows")
+    assert "Starting without state" not in shop.dialog()
+    user.click("Roll back")
+    browser.until_text("a rollback to version")
+    assert not shop.served.post("/api/flows/running", {"name": NAME})[1]["has_started_over"]
+
+
+@pytest.mark.skipif(not LONG, reason="set RAINBAND_LONG=1")
 def test_a_change_starts_over_and_is_rolled_back(shop):
     shop.ensure_runs()
     browser, user = shop.browser, shop.user

@@ -61,19 +61,18 @@ export class Handover {
     alike.length > 0 && h("p", { key: "alike" }, `This query handles deletes, so after a change it cannot reuse the state of ${steps(alike).join(", ")}.`),
     h("label", { key: "afresh", class: "choice" }, h("input", { type: "checkbox", name: "start-over", checked: this.startsOver, disabled: busy, onchange: () => this.choose({ startsOver: !this.startsOver, dropped: [], renamed: {} }) }),
       h("span", null, h("strong", null, "Start from the beginning"), h("small", null, STARTS_OVER))),
-    keepable.length > 0 && this.keeping(keepable, labels, busy),
+    keepable.length > 0 && this.keeping(keepable, busy),
     refused.length > 0 && h("p", { key: "drop" }, h("button", { type: "button", class: "danger", disabled: busy, onclick: () => this.choose({ dropped: [...this.dropped, ...refused] }) }, "Drop its state"),
       h("small", null, " Rows that were already read will be missing from the results.")),
     continuing.length > 0 && h("details", { key: "continuing" }, h("summary", null, "State that carries over"), list(continuing))];
   }
 
   /** The button that gives the state of the `refused` components to their successors. */
-  keeping(refused, labels, busy) {
+  keeping(refused, busy) {
     const renames = Object.fromEntries(refused.map((one) => [one.component, one.rename_to]));
-    const successors = [...new Set(refused.map((one) => labelOf(labels, one.rename_to)))];
     const keep = () => this.choose({ renamed: { ...this.renamed, ...renames } });
     return h("p", { key: "keep" }, h("button", { type: "button", disabled: busy, onclick: keep }, "Keep its state"),
-      h("small", null, ` It continues as ${successors.join(", ")}. Choose this only if the stored values still mean the same.`));
+      h("small", null, " Choose this only if the stored values still mean the same."));
   }
 }
 
@@ -95,8 +94,10 @@ function named(text, labels, all) {
   });
 }
 
-function outcome({ component, result, why, fix, reason }, labels, all) {
-  const advice = fix && !CHOSEN_HERE.includes(reason) ? sentence(fix) : "";
+function outcome({ component, result, why, fix, reason, rename_to: successor }, labels, all) {
+  const isRenamed = successor && labelOf(labels, successor) !== labelOf(labels, component);
+  const hint = isRenamed ? `It could continue as ${labelOf(labels, successor)}.` : "";
+  const advice = fix && !CHOSEN_HERE.includes(reason) ? sentence(fix) : hint;
   const isExplained = why && (result === "refused" || !(Object.hasOwn(labels, component) || result === "continues"));
   return h("li", { class: ["refused", "dropped"].includes(result) && "bad" }, component && [h("strong", { title: component }, labelOf(labels, component)), ` ${result}`],
     isExplained && h("small", null, sentence(named(why, labels, all)), ` ${advice}`));
