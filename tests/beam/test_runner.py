@@ -27,7 +27,7 @@ from apache_beam.utils.timestamp import MIN_TIMESTAMP, Timestamp
 from beam.pipelines import at, collect, pipeline
 
 from rainband import InvalidConfig, InvalidTopology, Refused, Spout, TopologyFailed, UsageError
-from rainband.beam import ReadFromSpout, WriteToSink, grouping, session
+from rainband.beam import RainbandResult, ReadFromSpout, WriteToSink, grouping, session
 from rainband.beam.files import with_pane
 from rainband.beam.names import names_of
 from rainband.beam.paths import resolve
@@ -376,3 +376,16 @@ def test_components_are_named_after_their_steps():
     assert names[0] == "Count.Map-lambda"
     assert len({*names, "metrics"}) == len(steps) + 1
     assert all(NAME.fullmatch(f"{name}.side10") for name in names)
+
+
+def test_a_collection_with_several_readers_is_emitted_once(monkeypatch):
+    monkeypatch.setattr(RainbandResult, "wait_until_finish", lambda result: None)  # which would close the cluster
+    job = pipeline()
+    pairs = job | beam.Create(range(30)) | "Spread" >> beam.Reshuffle() | beam.Map(lambda number: (number % 3, number))
+    pairs | "First" >> beam.GroupByKey()
+    pairs | "Second" >> beam.GroupByKey()
+    result = job.run()
+    now = result.running.wait_drained(60)
+    result.cancel()
+    (sender,) = {edge.source for edge in now.edges if edge.target in ("First", "Second")}
+    assert now.components[sender].emitted == 30

@@ -1,6 +1,7 @@
 """A row that a component passes on is emitted once, however many read it. Dead letters and late rows are not."""
 
 from dataclasses import dataclass
+from datetime import UTC, datetime
 
 import pytest
 
@@ -8,6 +9,7 @@ from kit.parts import Numbers
 from rainband import Bolt, LocalCluster, TopologyBuilder, Tumbling, drive_topology, run_topology
 from rainband.sinks import PrintSink
 from rainband.sources import FileSpout, IterableSpout
+from rainband.sql import Input, add_query
 from rainband.streams import StreamBuilder
 
 ROWS = [{"user": number % 5, "score": number % 10} for number in range(100)]
@@ -17,6 +19,11 @@ ROWS = [{"user": number % 5, "score": number % 10} for number in range(100)]
 class Score:
     user: int
     score: int
+
+
+@dataclass
+class Time:
+    moment: datetime
 
 
 def discard(element):
@@ -141,3 +148,23 @@ def test_tap_shows_each_row_once(tmp_path, where):
             tapped += tap.arrived()
     assert len(tapped) == 18
     assert len({tup.stream for tup in tapped}) == 1
+
+
+@pytest.mark.slow
+def test_late_rows_of_a_query_are_not_emitted():
+    builder = TopologyBuilder("job")
+    builder.set_spout("times", IterableSpout([], outputs=["moment"], event_time="moment"))
+    query = "SELECT count(*) AS n FROM TUMBLE(times, moment, INTERVAL 10 SECOND) GROUP BY window_start, window_end"
+    times = Input("times", "default", Time, "moment")
+    add_query(builder, query, name="counts", inputs={"times": times}, lateness_s=0)
+    with drive_topology(builder.create_topology()) as job:
+        for second in (1, 25, 2):
+            job.send("times", [datetime.fromtimestamp(second, UTC)])
+            job.advance(1)
+        now = job.statistics()
+    (missed,) = [stream for stream in now.streams if stream.stream == "missed" and stream.emitted]
+    (results,) = [
+        stream for stream in now.streams if (stream.component, stream.stream) == (missed.component, "default")
+    ]
+    assert now.late == 1
+    assert now.components[missed.component].emitted == results.emitted
