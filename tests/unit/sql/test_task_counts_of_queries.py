@@ -4,6 +4,7 @@ CI gives each query more tasks in one way. With RAINBAND_LONG, it tries every wa
 """
 
 import json
+import re
 import sqlite3
 from contextlib import closing
 from pathlib import Path
@@ -72,6 +73,8 @@ NOT_COMPARED = {"aging", "versions", "whole"}
 def build(select, folder, tasks=1, table_tasks=1, options="", settings=""):
     log = f"{LOG.format(folder=folder)}, parallelism = {table_tasks}"
     text = SCRIPT.format(select=select, folder=folder, tasks=tasks, table_tasks=table_tasks, options=options, log=log)
+    if tasks is None:
+        text = re.sub(r"SET parallelism = None;|, parallelism = 1", "", text)
     return Query(settings + text).topology()
 
 
@@ -86,8 +89,10 @@ def run(select, parent, way=None, settings=""):
     with closing(sqlite3.connect(folder / "sites.db")) as database, database:
         database.execute("CREATE TABLE sites (id INT, bonus INT)")
         database.executemany("INSERT INTO sites VALUES (?, ?)", [(site, site + 1) for site in range(SITES)])
-    tasks = 3 if way in ("script", "tables") else 1
+    tasks = {"script": 3, "tables": 3, "-p": None, "rebalance -p": None}.get(way, 1)
     topology = build(select, folder, tasks, table_tasks=3 if way == "tables" else 1, settings=settings)
+    if way == "-p":
+        topology = topology.with_config({"topology.parallelism": 3})
     warnings = list(topology.warnings)
     rows = make_rows(seed=1)
     append(folder, rows[:12])
@@ -96,6 +101,8 @@ def run(select, parent, way=None, settings=""):
         cluster.advance(2)
         if way == "rebalance":
             warnings += rebalance(running, dict.fromkeys(list_bolts(topology.plan), 3))
+        elif way == "rebalance -p":
+            warnings += rebalance(running, 3)
         elif way == "autoscaler":
             assert not about_order(rebalance(running, choose_as_autoscaler(topology.plan, 3)))
         append(folder, rows[12:])
@@ -127,6 +134,16 @@ def test_by_another_key_they_give_the_same_table_or_a_warning(name, tmp_path):
     for way in WAYS if LONG else [Random(name).choice(WAYS)]:
         outcome = run(QUERIES[name], tmp_path, way, settings)
         assert outcome == expected or (outcome.warnings and not settings), way
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", QUERIES)
+def test_one_number_gives_the_same_table_and_no_warning(name, tmp_path):
+    settings = "SET buckets = 1;" if name in BY_ANOTHER_KEY and name != "distinct" else ""
+    expected = run(QUERIES[name], tmp_path, settings=settings)
+    ways = ["-p", "rebalance -p"]
+    for way in ways if LONG else [Random(name).choice(ways)]:
+        assert run(QUERIES[name], tmp_path, way, settings) == expected, way
 
 
 @pytest.mark.parametrize("name", BY_ANOTHER_KEY)
