@@ -55,13 +55,13 @@ class Job:
         self.file = self.folder / "job.sql"
         self.file.write_text(QUERY.format(path=self.log, follow=follow))
 
-    def run(self, *options):
+    def run(self, *options, exit_code=0):
         """Return the counts of the windows that the run has closed."""
         state = str(self.folder / "state")
         code = run(["local", str(self.file), "--bounded", "--state", state, "--timeout", "100", *options])
         out, err = self.capsys.readouterr()
         self.printed = out + err
-        assert code == 0, self.printed
+        assert code == exit_code, self.printed
         return [json.loads(line)["value"] for line in out.splitlines() if line.startswith("{")]
 
 
@@ -76,7 +76,7 @@ def test_the_next_run_completes_the_last_window(job, is_sql):
         job.write_query(follow=True)
     append(job.log, lines(1, 2, 61) + '{"at": 6')
     assert job.run() == [2]
-    assert "for the next run" in job.printed
+    assert ("next run: the last rows in" if is_sql else "next run: 1 window.") in job.printed
     assert job.run() == []
     append(job.log, "2}\n" + lines(63, 121))
     assert job.run() == [3]
@@ -113,6 +113,14 @@ def test_a_log_that_is_rotated_during_a_run_is_read_by_the_next(job, monkeypatch
     assert job.run() == [4]
 
 
+def test_a_bad_row_fails_only_the_run_that_reads_it(job):
+    append(job.log, lines(1) + "garbage\n")
+    assert job.run(exit_code=1) == []
+    append(job.log, lines(61))
+    assert job.run() == [1]
+    assert "1 row dead-lettered" in job.printed
+
+
 def test_the_code_may_change_between_two_runs(job):
     append(job.log, lines(1, 2))
     assert job.run() == []
@@ -129,6 +137,16 @@ def test_a_file_that_is_still_written_holds_back_the_others(job):
     assert job.run() == []
     append(job.folder / "north.jsonl", lines(minute - 1, minute + 2))
     assert job.run() == [3]
+
+
+def test_sql_advises_no_lateness_for_rows_of_a_window_that_the_last_run_has_closed(job):
+    job.write_query(follow=True)
+    append(job.log, lines(1, 2))
+    assert job.run("-c", "topology.event.keep.open=false") == [2]
+    append(job.log, lines(3))
+    assert job.run() == []
+    assert "1 row arrived too late" in job.printed
+    assert "INTERVAL" not in job.printed
 
 
 def test_a_sql_table_that_is_not_followed_ends_with_a_warning(job):
