@@ -29,6 +29,7 @@ class OpenWindows:
         self.keys = 0
         self.windows = 0
         self.windows_per_key: float | None = None
+        self.has_last_count = False
 
     def count(self, keys: int, watermark: float, panes_added: int) -> int:
         """Continue the scan, and return the open windows of all `keys`. `panes_added` counts since the task began."""
@@ -39,6 +40,15 @@ class OpenWindows:
         if self.unscanned:
             self.scan(watermark)
         return round(keys * (self.windows_per_key or 1.0))
+
+    def count_at_end(self, watermark: float) -> None:
+        """Scan all keys at once, because the reports at the end of a run are too few to finish a scan."""
+        if not self.has_last_count:
+            self.has_last_count = True
+            self.windows_per_key = None
+            self.begin_scan()
+            while self.unscanned:
+                self.scan(watermark)
 
     def begin_scan(self) -> None:
         self.unscanned = self.panes._list_loaded_keys()

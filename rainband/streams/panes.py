@@ -109,6 +109,9 @@ class PaneOperator(Operator):
         """Each key has one timer, however many windows it has."""
         return timers, self.open_windows.count(timers, self.scope.clock, int(self.panes_added))
 
+    def _count_at_end(self) -> None:
+        self.open_windows.count_at_end(self.scope.clock)
+
     def open(self, scope: Scope) -> None:
         super().open(scope)
         self.kept = scope.list_editor("panes")

@@ -160,6 +160,15 @@ def test_time_stands_still_after_a_run_which_counts_the_windows_that_wait(tmp_pa
     assert "next run: 1 window. To emit" in describe_open_results(nights.statistics)
 
 
+def test_the_number_of_windows_is_that_after_the_backlog(tmp_path, monkeypatch):
+    monkeypatch.setattr("rainband.streams.open_windows.KEYS_PER_REPORT", 1)
+    builder = StreamBuilder("shop")
+    orders = read(builder, "orders", [{"user": at % 20, "at": at} for at in range(300)])
+    nights = Nights(tmp_path)
+    nights.run(collect(builder, orders.window(Tumbling(20), lateness_s=59).count()))
+    assert "next run: 60 windows." in describe_open_results(nights.statistics)
+
+
 def test_catch_up_closes_all_windows_in_a_cluster_without_state():
     assert run_once(count_by_minute([1, 2, 61])) == {"2": 1, "1": 1}
 
