@@ -79,16 +79,25 @@ def _find_change(code: CodeType, variables: dict[str, object], closure: tuple[st
             return str(step.argval)
         start = (step.positions.lineno, step.positions.col_offset) if step.positions else (None, None)
         if step.opname.startswith(LOADS):
-            for name in step.argval if isinstance(step.argval, tuple) else [step.argval]:  # 3.13 loads two at once
-                if name in variables and _is_made_to_change(variables[name]):
-                    return str(name)
+            if name := _find_changing_value(step, variables):
+                return name
             if step.argval in variables:
                 loaded_at[start] = step.argval
-        elif name := loaded_at.get(start, ""):
-            calls_changing_method = step.opname in ("LOAD_ATTR", "LOAD_METHOD") and step.argval in CHANGING_METHODS
-            if step.opname in STORES or (calls_changing_method and issubclass(type(variables[name]), COLLECTIONS)):
-                return name
+        elif start in loaded_at and _changes(step, variables[loaded_at[start]]):
+            return loaded_at[start]
     return ""
+
+
+def _find_changing_value(load: dis.Instruction, variables: dict[str, object]) -> str:
+    names = load.argval if isinstance(load.argval, tuple) else [load.argval]  # Python 3.13 loads two at once
+    return next((name for name in names if _is_made_to_change(variables.get(name))), "")
+
+
+def _changes(step: dis.Instruction, value: object) -> bool:
+    """Whether an instruction that acts on the value, or on a part of it, changes that."""
+    if step.opname in ("LOAD_ATTR", "LOAD_METHOD"):
+        return step.argval in CHANGING_METHODS and issubclass(type(value), COLLECTIONS)
+    return step.opname in STORES
 
 
 def _is_made_to_change(value: object) -> bool:
