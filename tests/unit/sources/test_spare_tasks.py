@@ -71,6 +71,7 @@ def test_a_spare_task_holds_no_watermark_until_it_gets_a_partition(cluster):
     assert not running.errors()
 
 
+@pytest.mark.slow
 def test_a_rebalance_makes_such_tasks_too_and_a_crash_keeps_them_so(cluster):
     TIMES["0"] = list(range(15))
     running = cluster.submit(count_in_windows(topic(event_time="at")))
