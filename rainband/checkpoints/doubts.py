@@ -59,7 +59,7 @@ def _find_timers_left_behind(mapping: StateMapping, old: ComponentPlan) -> Itera
 
 
 def _find_uncalled_timers(old: ComponentPlan, new: ComponentPlan) -> Iterator[tuple[str, str]]:
-    """A bolt that gives up timers altogether no longer expects any, so it needs no warning."""
+    """A bolt that gives up timers altogether is warned only if some are set, which takes its statistics to know."""
     callbacks = (new.basis or UNKNOWN).timers
     for callback in (old.basis or UNKNOWN).timers:
         if callbacks and callback not in callbacks:

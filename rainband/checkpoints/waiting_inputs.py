@@ -99,7 +99,7 @@ class WaitingInputs:
 def advise_on_stranded_tuples(mapping: StateMapping, name: str) -> str:
     """Return the fix if no bolt takes over the tuples that wait in the old bolt `name`."""
     if not mapping.component(name):
-        return mapping.advise_on_removal(name).fix
+        return f"{mapping.advise_on_removal(name).fix}, or deploy once they are processed"
     return (
         "Its input now has other fields. To keep them, deploy once they are processed, or let each new step before it "
         f"feed nothing else. To discard them with its state, use --drop-state {name}"

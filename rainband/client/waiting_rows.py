@@ -1,4 +1,4 @@
-"""Predicts whether a deploy will be rejected because of the rows that wait in the running version. Pure."""
+"""Predicts what a deploy does with the rows and timers that wait in the running version. Pure."""
 
 from __future__ import annotations
 
@@ -18,13 +18,24 @@ def predict_stranded_rows(mapping: StateMapping, statistics: Statistics) -> Iter
         counts = statistics.components.get(name)
         if counts is None or old.kind != "bolt" or name in refused or (name, "") in mapping.dropped:
             continue
-        sorts = old.sorts_input or (old.basis is not None and old.basis.in_order)
-        if not (counts.retrying or counts.held or sorts) or old.sink_key is not None:
+        sorted_rows = counts.state.tuples if counts.state else 0
+        if not (counts.retrying or counts.held or sorted_rows) or old.sink_key is not None:
             continue
         new = mapping.new.components.get(mapping.component(name))
         if new is None or WaitingInputs(mapping, old, new).may_strand_tuples():
-            waiting = "are waiting" if counts.retrying or counts.held else "wait for the watermark"
             fix = advise_on_stranded_tuples(mapping, name)
-            yield f"no bolt takes over the rows that {waiting} in '{name}'. {IF_THEY_WAIT}. {fix}"
-        elif sorts and counts.retrying and WaitingInputs(mapping, old, new).find_inserted_step():
+            yield f"no bolt takes over the rows that are waiting in '{name}'. {IF_THEY_WAIT}. {fix}"
+        elif old.sorts_input and counts.retrying and WaitingInputs(mapping, old, new).find_inserted_step():
             yield f"the rows that are being retried in '{name}' would be late after the new step. {IF_THEY_WAIT}"
+
+
+def predict_lost_timers(mapping: StateMapping, statistics: Statistics) -> Iterator[str]:
+    """Yield a warning for each bolt that gives up all timers while some are set. `doubts` covers other changes."""
+    for name, old in sorted(mapping.old.components.items()):
+        new = mapping.new.components.get(mapping.component(name))
+        if new is None or not (old.basis and old.basis.timers) or (new.basis and new.basis.timers):
+            continue
+        counts = statistics.components.get(name)
+        if counts is not None and counts.state is not None and counts.state.timers:
+            fix = f"If its state waits for them, keep {' and '.join(old.basis.timers)} until they have fired"
+            yield f"'{new.id}' no longer handles timers, so {counts.state.timers:,} pending timer(s) never fire. {fix}"

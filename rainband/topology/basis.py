@@ -28,8 +28,6 @@ class Basis(msgspec.Struct, frozen=True, omit_defaults=True):
     """All fields of a bolt's input, or the columns of a query's source."""
     timers: tuple[str, ...] = ()
     """Its callbacks for timers."""
-    in_order: bool = False
-    """Whether rows wait in it for the watermark."""
     table: tuple[str, ...] = ()
     """The component and the stream that supply the table of a table join."""
     time: tuple[str, ...] = ()

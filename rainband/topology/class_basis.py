@@ -30,7 +30,6 @@ def describe_class(declared: DeclaredComponent, known: Mapping[str, DeclaredComp
         return Basis(made_from={str(combiner.kind): (combiner.field,)}, among=tuple(fields))
     return Basis(
         timers=_list_timer_callbacks(component),
-        in_order=getattr(component, "in_order", False) is True,
         table=_find_table(component),
     )
 

@@ -105,6 +105,23 @@ def test_another_kind_of_timer_gets_a_warning():
         assert warning.startswith("'watchdog' no longer has on_timer, so its pending timers never fire")
 
 
+class Forgetful(StatefulBolt):
+    outputs = ("item",)
+    last = State(0.0)
+
+    def execute(self, tup):
+        self.emit(self.key)
+
+
+def test_giving_up_all_timers_gets_a_warning_only_while_some_are_set():
+    edited = chain(watchdog=Forgetful())
+    with drive_topology(chain(watchdog=Watchdog())) as job:
+        assert dry_run(job, edited).warnings == []
+        job.send("orders", ["tea", 1, 1, T0])
+        (warning,) = dry_run(job, edited).warnings
+        assert warning.startswith("'watchdog' no longer handles timers, so 1 pending timer(s) never fire")
+
+
 @pytest.mark.parametrize("config", [{}, {"topology.state.memory.mb": 16}], ids=["memory", "disk"])
 def test_removing_on_timer_releases_its_holds(config):
     with drive_topology(chain(watchdog=Watchdog(), minutes=PerMinute()), config=config) as job:
