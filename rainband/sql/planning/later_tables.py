@@ -5,6 +5,9 @@ it needs of those tables as *derived* static tables, which are computed once, wh
 
     orders, cities, shops    only shops links orders with cities, so its keys are a *bridge* between the two
     orders, shops, regions   regions filters the orders, so it is a *guard*: a copied CAST may fail only for the others
+
+A lookup table cannot be loaded, so it is no guard. Before a lookup, a row whose key fails gets *stand-in* keys instead.
+Its pairs go on, and the original condition fails for those that the lookup keeps.
 """
 
 from __future__ import annotations
@@ -35,6 +38,9 @@ class LaterTables:
         self.item = item
         self.later = [other for other in later if not other.is_lateral and catalog.is_in_memory(other.node)]
         self.conditions = list(filter(can_copy, conditions))
+        self.all_conditions = [*conditions, *[part for table in [item, *later] for part in table.on]]
+        lookups = [other for other in later if catalog.looked_up(other.node)]
+        self.has_filtering_lookup = any(_may_filter(lookup, conditions) for lookup in lookups)
         self.types = dict(rows.columns)
         for table in [item, *self.later]:
             self.types.update(
@@ -128,7 +134,7 @@ class LaterTables:
     # Guards
 
     def _guard_key(self, key: Node) -> Preparation | None:
-        """Let a computed key fail only for rows that no static table filters out. None if no table could."""
+        """Let a computed key fail only for rows that no static or lookup table filters out. None if no table could."""
         value, partner = key.this, key.expression
         if not columns_in(value) <= self.rows.columns.keys():
             value, partner = partner, value
@@ -137,20 +143,36 @@ class LaterTables:
             return None
         conditions = [condition for condition in self.conditions if condition != key]
         guards = [guard for table in [self.item, *self.later] if (guard := self._write_guard(table, conditions))]
-        if not guards:
+        if not guards and not self.has_filtering_lookup:
             return None
         guards.append(self._all_may_hold(_select_within(conditions, self.rows.columns)))
         # The list tells a failure from NULL. Only the rows that have failed pay for the guards.
         succeeded = f"SELECT * REPLACE ({KEY}[1] AS {KEY}) FROM __tried WHERE {KEY} IS NOT NULL"
-        retried = f"CASE WHEN {' AND '.join(guards)} THEN {text(value)} END"
-        failed = f"SELECT * REPLACE ({retried} AS {KEY}) FROM (SELECT * FROM __tried WHERE {KEY} IS NULL)"
+        failed = f"(SELECT * EXCLUDE ({KEY}) FROM __tried WHERE {KEY} IS NULL)"
+        is_kept = " AND ".join(guards)
+        if self.has_filtering_lookup:
+            retried = f"SELECT * FROM {failed}, {self._derive_stand_ins(key, value, partner)} WHERE {is_kept}"
+        else:
+            retried = f"SELECT *, CASE WHEN {is_kept} THEN {text(value)} END FROM {failed}"
         return Preparation(
             before=f"(WITH __tried AS MATERIALIZED (SELECT *, TRY([{text(value)}]) AS {KEY} FROM",
-            after=f") {succeeded} UNION ALL {failed})",
+            after=f") {succeeded} UNION ALL {retried})",
             added_columns=[KEY],
             keys=[type(key)(this=column(KEY), expression=partner.copy())],
             linked_columns=columns_in(value),
         )
+
+    def _derive_stand_ins(self, key: Node, value: Node, partner: Node) -> str:
+        """Return the name of a table with a key for each group of the item's rows that the conditions treat alike."""
+        item_columns = _columns_of(self.item)
+        item_conditions = _select_within(self.conditions, item_columns)
+        others = [condition for condition in self.all_conditions if condition not in [key, *item_conditions]]
+        groups = listed(sorted(columns_in(*others) & item_columns), "()")
+        stand_in = cast(partner, self.rows.type_of(value))  # so that the other keys keep their type
+        matches = self._all_may_hold([exp.NullSafeEQ(this=stand_in, expression=exp.paren(partner))], if_failing=False)
+        rows = f"{_as_source(self.item)} WHERE {matches} AND {self._all_may_hold(item_conditions)}"
+        sql = f"SELECT DISTINCT min(TRY({text(stand_in)})) AS {KEY} FROM {rows} GROUP BY {groups}"
+        return self.catalog.derive(sql, [self.item.node])
 
     def _cast_for_comparison(self, value: Node, partner: Node) -> Node:
         """Write out the cast that DuckDB adds to text which is compared with another type."""
@@ -223,6 +245,11 @@ class LaterTables:
 
 def _select_within(conditions: Iterable[Node], columns: Collection[str]) -> list[Node]:
     return [condition for condition in conditions if columns_in(condition).issubset(columns)]
+
+
+def _may_filter(table: Item, conditions: Sequence[Node]) -> bool:
+    """Whether the join with `table` may leave out a row, by itself or through one of the later `conditions`."""
+    return not table.kind.endswith("LEFT") or not columns_in(*conditions).isdisjoint(_columns_of(table))
 
 
 def _columns_of(*items: Item) -> set[str]:

@@ -39,6 +39,7 @@ MATCHES_ONLY = [
     "d JOIN e ON d.id = e.v JOIN f ON f.v = e.id JOIN a ON a.v = f.id",
     "a, d, e WHERE lower(a.k) = d.k AND a.v = e.id",
     "s AS a, d, e LEFT JOIN a AS b ON b.id = e.id WHERE lower(a.k) = d.k AND a.v = e.id",
+    "a, d, c WHERE lower(a.k) = d.k AND a.v = c.id",
 ]
 CALLS = []
 
@@ -137,9 +138,16 @@ def test_a_copy_fails_only_for_rows_that_reach_the_original(tmp_path, source, fa
         "a CROSS JOIN d ANTI JOIN e ON a.v = e.id + 90 WHERE CAST(a.k AS INT) = d.id",
         "a CROSS JOIN d LEFT JOIN e ON a.v = e.id WHERE e.v = 1 AND CAST(a.k AS INT) = d.id",
         "a CROSS JOIN d LEFT JOIN e ON a.v = e.id + 90 WHERE e.id IS NULL AND CAST(a.k AS INT) = d.id",
+        "a, d, c WHERE a.v = c.id AND CAST(a.k AS INT) = d.id",
+        "a, d, c WHERE a.v = c.id AND d.k = c.k AND d.id = a.k",
+        "a, d, c WHERE a.v = c.id AND d.id > 0 AND CAST(a.k AS INT) = d.id",
+        "a, d, c, e WHERE a.id = c.id AND a.v = e.id AND CAST(a.k AS INT) = d.id",
+        "a CROSS JOIN d SEMI JOIN c ON a.v = c.id WHERE CAST(a.k AS INT) = d.id",
+        "a CROSS JOIN d LEFT JOIN c ON a.v = c.id WHERE c.k IS NOT NULL AND CAST(a.k AS INT) = d.id",
+        "s AS a CROSS JOIN d JOIN c ON a.v = c.id JOIN a AS b ON b.id = a.id WHERE CAST(a.k AS INT) = d.id",
     ],
 )
-def test_a_copy_fails_once_for_a_bad_row_and_never_for_one_that_a_static_table_filters_out(tmp_path, source):
+def test_a_copy_fails_once_for_a_bad_row_and_never_for_one_that_a_table_filters_out(tmp_path, source):
     rows = [{"id": 1, "k": "1", "v": 1}, {"id": 2, "k": "filtered", "v": 99}, {"id": 3, "k": "bad", "v": 3}]
     with cluster_to_kill_in() as cluster:
         running = cluster.submit(topology_of(f"{declare(tmp_path, rows)} SELECT a.id, d.id FROM {source}"))
@@ -183,7 +191,7 @@ def test_a_python_function_is_called_once_for_each_match(tmp_path, source):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("source", [MATCHES_ONLY[number] for number in (0, 3, 10, 12, 14, 16, 20)])
+@pytest.mark.parametrize("source", [MATCHES_ONLY[number] for number in (0, 3, 10, 12, 14, 16, 20, 22)])
 def test_state_with_all_pairs_continues(tmp_path, monkeypatch, source):
     query = f"SELECT d.k, sum(a.id + (SELECT max(v) FROM f)) FROM {source} GROUP BY ALL"
     script = declare(tmp_path) + query
