@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from rainband.records.heartbeats import Activity
-from rainband.topology.plan import Plan
+from rainband.topology.plan import ComponentPlan, Plan
 from rainband.watermarks.exchange import CAUGHT_UP, FULL, WatermarkExchange, has_side_inputs, side_name, sources_above
 from rainband.watermarks.progress import BEGINNING, END, BoltProgress, Reading, SourceReadings
 
@@ -41,6 +41,7 @@ class TableArrival:
                     above = sources_above(plan, [source]).difference([bolt.id], plan.downstream(bolt.id))
                     side = exchange.bolts[side_name(bolt.id, index)]
                     self.keepers[side] = [name for name in sorted(above) if has_side_inputs(plan.components[name])]
+        self.sorting = {bolt.id for bolt in plan.components.values() if _sorts_rows(bolt)}
         # The rest is by spout task in this worker.
         self.has_delivered: dict[int, Callable[[], bool]] = {}  # all that it had emitted when it first had no lag
         self.last_turns: dict[int, set[int]] = {}  # those that were unfinished when it first had nothing left to read
@@ -104,6 +105,10 @@ class TableArrival:
         """Return the spouts of a side input that have caught up only by becoming idle before their first row."""
         return [spout for spout in side.spouts if self._flag_of(spout).last == SEEMS_EMPTY]
 
+    def find_unawaited_bolts(self, side: BoltProgress) -> list[str]:
+        """Return the bolts on the way of an endless side input that keep its newest rows until their watermark."""
+        return [] if self._has_ended(side) else [name for name in side.above if name in self.sorting]
+
     def may_never_catch_up(self, spout: str) -> bool:
         """Whether only idleness can end the wait for a spout."""
         return self._flag_of(spout).watermark == BEGINNING
@@ -117,6 +122,12 @@ class TableArrival:
     def _keeps_rows(self, bolt: str) -> bool:
         flag = self.sources[bolt + FULL]
         return any(worker not in flag.heard or flag.heard[worker].last == END for worker in flag.workers)
+
+
+def _sorts_rows(bolt: ComponentPlan) -> bool:
+    """Whether it is an as-of join or a sorted step. A window has no result to wait for until it closes."""
+    has_table = has_side_inputs(bolt) or (bolt.order_facts is not None and len(bolt.order_facts.table_streams) > 0)
+    return bolt.sorts_input or (has_table and bolt.waits and bolt.may_get_late_rows)
 
 
 def combine_keepers(others: Reading, *, is_full: bool, keeps_rows: bool) -> Reading:

@@ -138,6 +138,42 @@ def test_a_side_input_without_a_value_does_not_stop_a_join_below_it():
         assert running.emitted("found") == [(True,)] * len(ORDERS)
 
 
+class Dated(Polling):
+    event_time = "customer"
+
+
+def join_asof(builder, spout, **options):
+    regions = builder.source(spout(), name="regions").key_by("customer")
+    pairs = builder.source(spout(), name="customers").key_by("customer").asof_join(regions, name="above", **options)
+    return pairs.map(lambda pair: {"customer": pair.key})
+
+
+def sort_customers(builder, source):
+    customers = builder.source(source, name="customers", event_time="customer").key_by("customer")
+    return customers.first(lateness_s=100, name="above")
+
+
+@pytest.mark.parametrize(
+    ("make_table", "is_complete"),
+    [
+        (lambda builder: join_asof(builder, Dated, lateness_s=100), False),
+        (lambda builder: join_asof(builder, Polling), False),
+        (lambda builder: builder.source(Dated()).key_by("customer").first(lateness_s=100, name="above"), False),
+        (lambda builder: sort_customers(builder, CUSTOMERS), True),
+        (joined_table, True),
+    ],
+    ids=["as-of join", "as-of join without times", "sorted", "sorted and finite", "latest join"],
+)
+def test_a_join_gives_a_notice_if_its_table_is_still_being_sorted(make_table, is_complete):
+    builder = StreamBuilder("cities")
+    with LocalCluster(virtual_clock=True, record=True) as cluster:
+        running = cluster.submit(join_orders(builder, make_table(builder)))
+        cluster.advance(2)
+        assert running.emitted("found") == [(is_complete,)] * len(ORDERS)
+        has_notice = any("which wait in `above`" in error.error for error in running.errors())
+        assert has_notice is not is_complete
+
+
 def read_findings(running, kind):
     texts = [finding.text for finding in running.statistics().health.findings if finding.kind == kind]
     return [re.sub(r"\d+ s", "N s", text) for text in texts]
