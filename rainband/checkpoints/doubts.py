@@ -95,13 +95,14 @@ def _find_other_time(mapping: StateMapping, old: ComponentPlan, new: ComponentPl
     if old.dated and not _has_both_times(old, new):
         return
     continued = {mapping.component(name) for name in mapping.old.components}
-    for name in sorted(mapping.new.downstream(new.id) & continued):
-        bolt = mapping.new.components[name]
-        if bolt.waits and bolt.may_get_late_rows and bolt.states:
-            was = ", ".join(map(repr, before)) or "that of arrival"
-            change = f"the time of '{new.id}' was {was}, but is now {', '.join(map(repr, now.time))}"
-            yield name, f"{change}. '{name}' keeps its watermark, so if the new times are earlier, rows will be late"
-            return
+    readers = [mapping.new.components[name] for name in sorted(mapping.new.downstream(new.id))]
+    readers = [bolt for bolt in readers if bolt.id in continued or bolt.is_sql]  # a table's position has its watermark
+    waiting = [bolt for bolt in readers if bolt.waits and bolt.may_get_late_rows and bolt.states]
+    if waiting:
+        name = waiting[0].id
+        was = ", ".join(map(repr, before)) or "that of arrival"
+        change = f"the time of '{new.id}' was {was}, but is now {', '.join(map(repr, now.time))}"
+        yield name, f"{change}. '{name}' keeps its watermark, so if the new times are earlier, rows will be late"
 
 
 def _has_both_times(old: ComponentPlan, new: ComponentPlan) -> bool:
