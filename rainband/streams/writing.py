@@ -15,6 +15,7 @@ from rainband.streams.elements import Windowed, WindowUpdate, fields_of, record_
 from rainband.streams.hints import snake_case
 
 LABEL_LENGTH_MAX = 40
+TIME_WORDS = {"window", "session", "period", "minute", "hour", "day", "time", "timestamp", "ts", "date", "at", "s"}
 CREDENTIALS = re.compile(r"(?<=://)[^/]*@|[?&][^=&]*(?:pass|pwd|secret|token|key|sig)[^=&]*=[^&]*", re.IGNORECASE)
 SECRET_NAME = re.compile(r"pass|pwd|token|secret|key|auth", re.IGNORECASE)
 
@@ -36,6 +37,11 @@ def columns_of(element: Any) -> dict[str, Any]:
     return columns
 
 
+def names_time(column: str, time: str) -> bool:
+    """Whether a column is named after this time of a window, as `window_start` is, and `start_station` is not."""
+    return set(re.findall("[a-z]+", snake_case(column))) - TIME_WORDS == {time}
+
+
 def describe_misplaced_times(kind: Any, fields: Sequence[str]) -> str:
     """Return a warning if `fields` would give another item of a window's result the name of its start or end, or ""."""
     items = kind._fields if kind is Windowed or kind is WindowUpdate else ()
@@ -43,7 +49,7 @@ def describe_misplaced_times(kind: Any, fields: Sequence[str]) -> str:
         return ""
     name_by_item = dict(zip(items, fields, strict=True))
     for time in ("start", "end"):
-        named_like_it = [item for item, name in name_by_item.items() if time in re.findall("[a-z]+", snake_case(name))]
+        named_like_it = [item for item, name in name_by_item.items() if names_time(name, time)]
         if named_like_it and time not in named_like_it:
             item = named_like_it[0]
             return (

@@ -244,7 +244,17 @@ def test_fields_that_misname_the_times_of_a_window_get_a_warning(fields, early_s
 
 
 @pytest.mark.parametrize(
-    "fields", ["page views start end", "start end key value", "end value", "page spend since until", "k end_sum a end"]
+    "fields",
+    [
+        "page views start end",
+        "start end key value",
+        "end value",
+        "page spend since until",
+        "k end_sum a end",
+        "start_station trips since until",
+        "account end_balance day next_day",
+        "symbol start_price minute minute_end",
+    ],
 )
 def test_fields_that_fit_a_window_get_no_warning(fields):
     assert count_warnings(fields) == []
