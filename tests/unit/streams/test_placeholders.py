@@ -39,6 +39,18 @@ def decorated(*values):
     return sum(values)
 
 
+class Compiled:
+    """Like a Cython function: a routine whose code object names its arguments, and does not read them."""
+
+    __code__ = refuse.__code__
+
+    def __get__(self, instance, owner):
+        return self
+
+    def __call__(self, one, other):
+        return one + other
+
+
 PLACEHOLDERS = {
     "older": lambda one, other: one,
     "newer": lambda one, other: other,
@@ -60,6 +72,7 @@ REAL = {
     "method": Merger().add,
     "partial": partial(lambda unused, one, other: one + other, 1),
     "decorated": decorated,
+    "compiled": Compiled(),
 }
 
 
