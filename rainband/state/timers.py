@@ -247,14 +247,14 @@ class OtherTimers(Timers):
         self.part = part
         self.callback = callback
         self.clock = -FOREVER
-        self.has_last_clock = False  # of a scheduled run, so later timers wait for the next one
+        self.last_clock = FOREVER  # of a scheduled run, so later timers wait for the next one
         self.drained_at = -FOREVER  # the task's time when none was last due. One set in the past is due from then
         self.unfinished = Timers(call)
 
     @property
     def may_fire(self) -> bool:
         """Whether it has a timer that this run waits for."""
-        return self.rows.size > 0 and (not self.has_last_clock or self.next_at() < self.clock)
+        return self.rows.size > 0 and (self.last_clock == FOREVER or self.next_at() < self.last_clock)
 
     def write(self, key: object, name: object, at: float | None) -> None:
         """Set a timer as part of the current call. None cancels it."""

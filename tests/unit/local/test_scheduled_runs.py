@@ -230,6 +230,64 @@ def test_timers_on_a_side_input_wait_for_the_next_run(tmp_path):
     assert nights.run(build_rules([20, 60])) == {"10": 1, "50": 1}
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(("keeps_open", "text"), [(True, "From this run on"), (False, f"set {KEEP_OPEN} to true")])
+def test_a_run_after_an_end_advises_the_setting_only_if_it_would_help(tmp_path, keeps_open, text):
+    nights = Nights(tmp_path)
+    nights.run(build("tumbling", 130), config={KEEP_OPEN: False})
+    nights.run(build("tumbling", 275), config={KEEP_OPEN: keeps_open})
+    (notice,) = nights.notices
+    assert text in notice
+
+
+class Heartbeat(StatefulBolt):
+    outputs = ("key", "value")
+
+    def execute(self, tup):
+        self.set_real_timer(self.real_time() + 5)
+
+    def on_real_timer(self, at, name):
+        self.emit(["all", "beat"])
+        if self.watermark_of() != inf:
+            self.set_real_timer(self.real_time() + 5)
+
+
+class Delay(StatefulBolt):
+    outputs = ("key", "value")
+
+    def execute(self, tup):
+        self.set_real_timer(self.real_time() + 20)
+
+    def on_real_timer(self, at, name):
+        self.emit(["all", "delayed"])
+
+
+def build_timers(*bolts):
+    builder = TopologyBuilder("shop")
+    builder.set_spout("0", CatchingUp([("all", 10)], outputs=["key", "at"], event_time="at"))
+    for number, bolt in enumerate(bolts):
+        builder.set_bolt(str(number + 1), bolt).fields_grouping(str(number), ["key"])
+    builder.set_bolt("results", Results()).fields_grouping(str(len(bolts)), ["key"])
+    return builder.create_topology()
+
+
+@pytest.mark.slow
+def test_a_real_timer_that_repeats_until_the_end_waits_for_the_next_run(tmp_path):
+    nights = Nights(tmp_path)
+    first = nights.run(build_timers(Heartbeat()), linger_s=60)["beat"]
+    assert 1 <= first <= 2
+    assert "next run: 1 timer" in describe_open_results(nights.statistics)
+    assert nights.run(build_timers(Heartbeat()))["beat"] > first
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(2))
+def test_a_run_waits_for_the_real_timers_that_its_rows_have_set(tmp_path, seed):
+    nights = Nights(tmp_path, {"topology.workers": seed + 1})
+    with restless(seed):
+        assert nights.run(build_timers(Delay(), Delay(), Delay())) == {"delayed": 1}
+
+
 @pytest.mark.parametrize("step", [lambda orders: orders.count().final(), lambda orders: orders.debounce(3600)])
 def test_steps_that_need_an_end_get_it_and_warn_of_windows_beside_them(tmp_path, step):
     builder = StreamBuilder("shop")
