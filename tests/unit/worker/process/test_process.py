@@ -124,6 +124,28 @@ def test_a_worker_whose_host_has_another_address_ends(
     assert (bool(taken), process.shell.stop_wanted, process.shell.stop_at) == (applied, not applied, stop_at)
 
 
+@pytest.mark.parametrize(
+    ("ports", "is_lost", "stays"), [((6700,), True, True), ((6700, 6701), True, False), ((6700,), False, False)]
+)
+def test_only_a_worker_without_peers_outlives_its_address(tmp_path, monkeypatch, ports, is_lost, stays):
+    monkeypatch.setattr("rainband.worker.process.worker_process.is_lost", lambda ip: is_lost)
+    old_hosts = {"one": "192.0.2.2"}
+    process = WorkerProcess(WorkerArguments(tmp_path, Slot("one", 6700), tmp_path / "log"), LogFile(tmp_path / "log"))
+    process.host = old_hosts["one"]
+    process.network = SimpleNamespace(ip=process.host)
+    taken = []
+    process.shell.worker = SimpleNamespace(
+        slot=process.slot,
+        assignment=Assignment("t-1", 1, TopologyStatus.ACTIVE, (), old_hosts),
+        apply_assignment=lambda assignment, now: taken.append((assignment.version, assignment.hosts)),
+        loop=SimpleNamespace(note_work=lambda now: None),
+    )
+    placements = tuple(Placement(Executor("count", n, n), Slot("one", port), 1) for n, port in enumerate(ports, 1))
+    process._obey(Assign(Assignment("t-1", 2, TopologyStatus.ACTIVE, placements, {"one": "192.0.2.3"})), 5.0)
+    assert process.shell.stop_wanted is not stays
+    assert taken == ([(2, old_hosts)] if stays else [])
+
+
 def test_an_exposed_address_needs_keys(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     slot = Slot("one", 0)
     placements = (Placement(Executor("count", 1, 4), slot, 1),)
