@@ -75,6 +75,8 @@ def was_as_bad(finding: Finding, now: Statistics, shares_before: Shares) -> bool
 def only_failures(now: Statistics) -> str:
     """A sentence about a component that has raised errors and finished nothing, or ""."""
     broken = [name for name, one in now.components.items() if one.errors and not (one.acked or one.emitted)]
+    # A dead letter is finished too, and health judges their share. `dead_letters` would include earlier versions.
+    broken = [name for name in broken if not any(stream.emitted for stream in now.streams if stream.component == name)]
     return f"Every call to `{broken[0]}` has failed." if broken else ""
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict, deque
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -75,7 +76,9 @@ class Trend:
     @property
     def rows_read(self) -> int:
         """The rows that a spout has read, including unreadable ones, and without its retries."""
-        return max(self.emitted - self.replayed, self.acked + self.dead_letters)
+        given_up = max(0, self.failed - self.replayed)  # dead letters that were emitted as rows first
+        unreadable = max(0, self.dead_letters - given_up)
+        return max(self.emitted - self.replayed + unreadable, self.acked + self.dead_letters)
 
     @property
     def only_fails(self) -> bool:
@@ -167,9 +170,11 @@ class WorkerTrends:
 def counts_of(beat: WorkerHeartbeat) -> dict[str, Counts]:
     """The sums over the tasks of each component."""
     found: dict[str, Counts] = {}
+    includes_letters = counts_letters_as_emitted(beat.release)
     for task in beat.tasks:
         counts = found.setdefault(task.component, Counts())
-        counts.emitted += task.emitted
+        emitted = task.emitted - task.dead_letters if includes_letters else task.emitted
+        counts.emitted += emitted
         counts.executed += task.executed
         counts.acked += task.acked
         counts.failed += task.failed
@@ -181,10 +186,15 @@ def counts_of(beat: WorkerHeartbeat) -> dict[str, Counts]:
         counts.letters_replayed += task.letters_replayed
         counts.gaps += to_row_count(task.counters.get("gaps", 0))  # see `SourceContext.report_gap`
         counts.backlog += task.queued + to_row_count(task.gauges.get(LAG, 0.0))
-        counts.worked_off += task.emitted + task.dead_letters if LAG in task.gauges else task.executed
+        counts.worked_off += emitted + task.dead_letters if LAG in task.gauges else task.executed
         counts.tasks += 1
         counts.blocked_s += task.blocked_s
     return found
+
+
+def counts_letters_as_emitted(release: str) -> bool:
+    """Whether a worker's `emitted` includes its dead letters. A local worker reports no release."""
+    return bool(release) and tuple(map(int, re.findall(r"\d+", release))) < (0, 17)
 
 
 def trends_of(workers: Iterable[WorkerTrends]) -> dict[str, Trend]:

@@ -6,10 +6,11 @@ import pytest
 
 from kit.parts import ReliableNumbers
 from rainband import LocalCluster, State, StatefulBolt, TopologyBuilder
-from rainband.client.verification import count_blamed_rows, only_failures, undo, watch
+from rainband.client.verification import count_blamed_rows, only_failures, undo, watch, why_failing
 from rainband.errors import NotReached, Refused
 from rainband.records.health import Finding, Verdict
 from rainband.records.heartbeats import ErrorRecord
+from rainband.streams import StreamBuilder
 from rainband.topology.plan import ComponentPlan, Plan
 
 
@@ -55,7 +56,17 @@ def test_the_worst_blame_is_remembered_after_health_has_forgotten_it():
 )
 def test_a_component_that_has_only_raised_has_not_passed(errors, acked, emitted, fails):
     components = {"parse": SimpleNamespace(errors=errors, acked=acked, emitted=emitted)}
-    assert bool(only_failures(SimpleNamespace(components=components))) == fails
+    assert bool(only_failures(SimpleNamespace(components=components, streams=()))) == fails
+
+
+def test_one_bad_row_on_a_quiet_topology_does_not_fail_a_deploy():
+    builder = StreamBuilder("job")
+    numbers = builder.source(["x"]).map(int, name="parse", gives_up_on=(ValueError,))
+    numbers.key_by(str).count()
+    with LocalCluster(virtual_clock=True) as cluster:
+        now = cluster.submit(builder.create_topology()).wait_until(lambda now: now.dead_letters, 30)
+    assert (now.components["parse"].errors, now.components["parse"].emitted) == (1, 0)
+    assert why_failing(now) == ""
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from rainband.metrics.trends import STEP_S, STEPS, Backlog, WorkerTrends
+from rainband.metrics.trends import STEP_S, STEPS, Backlog, WorkerTrends, trends_of
 from rainband.records.heartbeats import TaskCount
 
 
@@ -34,9 +34,27 @@ def test_a_backlog_grows_in_one_piece(size, expected):
 def test_the_lag_of_a_spout_is_measured_against_its_rows_and_not_its_calls(lag_per_s, grows):
     def beat(second):
         counts = {"emitted": 50 * second, "executed": 5 * second, "gauges": {"lag": lag_per_s * second}}
-        return SimpleNamespace(uptime_s=second, tasks=[TaskCount(task=1, component="orders", **counts)])
+        return SimpleNamespace(uptime_s=second, release="", tasks=[TaskCount(task=1, component="orders", **counts)])
 
     trends = WorkerTrends(beat(0))
     for second in range(1, 30):
         trends.hear(beat(second))
     assert trends.backlogs["orders"].grows is grows
+
+
+@pytest.mark.parametrize(
+    ("release", "counts"),
+    [
+        pytest.param("0.17.0", {"emitted": 60}, id="unreadable, before a checkpoint"),
+        pytest.param("0.17.0", {"emitted": 60, "acked": 60}, id="unreadable"),
+        pytest.param("0.16.0", {"emitted": 100}, id="older worker"),
+        pytest.param("0.17.0", {"emitted": 180, "acked": 60, "failed": 120, "replayed": 80}, id="failed in a bolt"),
+    ],
+)
+def test_each_dead_letter_of_a_spout_is_one_of_its_rows(release, counts):
+    def beat(second, **counts):
+        return SimpleNamespace(uptime_s=second, release=release, tasks=[TaskCount(1, "orders", **counts)])
+
+    trends = WorkerTrends(beat(0))
+    trends.hear(beat(1, dead_letters=40, **counts))
+    assert trends_of([trends])["orders"].rows_read == 100
