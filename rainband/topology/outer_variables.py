@@ -10,7 +10,8 @@ from contextlib import suppress
 from functools import partial
 from types import CodeType, FunctionType
 
-from rainband.topology.divisions import is_marked_divisible
+from rainband.fingerprints.keys import is_in_library
+from rainband.topology.divisions import is_marked_divisible, is_users
 
 COLLECTIONS = (set, dict, list, deque)
 CHANGING_METHODS = {"add", "append", "appendleft", "clear", "discard", "extend", "insert", "pop", "popleft", "remove"}
@@ -22,7 +23,7 @@ LOADS = ("LOAD_GLOBAL", "LOAD_DEREF", "LOAD_FAST")  # the prefixes of these inst
 def find_changed_variable(functions: Iterable[object]) -> str:
     """Return the name of an outer variable that one of the functions changes, or "".
 
-    The helpers that a function calls in its own module count too.
+    The helpers that a function calls in its own module count too, and so do the methods of the user's objects.
     """
     todo = [(function, _bind_partial(function)) for function in functions]
     seen: set[int] = set()
@@ -38,10 +39,28 @@ def find_changed_variable(functions: Iterable[object]) -> str:
         for code in _walk_code(function.__code__):
             if name := _find_change(code, variables, function.__code__.co_freevars):
                 return name
-        for value in variables.values():
+        for name, value in variables.items():
             if type(value) is FunctionType and value.__module__ == function.__module__:
                 todo.append((value, {}))
+            elif _changes_itself(value, function):
+                return name
     return ""
+
+
+def _changes_itself(value: object, caller: FunctionType) -> bool:
+    """Whether it is a user's object, and a method that the caller names changes its attributes."""
+    if not is_users(value) or is_marked_divisible(value):
+        return False
+    names = ["__call__", *[name for code in _walk_code(caller.__code__) for name in code.co_names]]
+    for name in names:  # which grows
+        method = inspect.getattr_static(type(value), name, None)
+        if type(method) is not FunctionType or is_in_library(method, [caller]):
+            continue
+        code = method.__code__
+        if code.co_argcount and _find_change(code, {code.co_varnames[0]: value}, closure=()):
+            return True
+        names += [other for other in code.co_names if other not in names]
+    return False
 
 
 def _bind_partial(function: object) -> dict[str, object]:
@@ -73,7 +92,7 @@ def _list_outer_variables(function: FunctionType) -> dict[str, object]:
 
 def _find_change(code: CodeType, variables: dict[str, object], closure: tuple[str, ...]) -> str:
     # An expression such as `counts[key]` begins where the name of its variable does.
-    loaded_at: dict[tuple[int | None, int | None], str] = {}
+    loaded_at: dict[tuple[int | None, int | None], tuple[str, object]] = {}
     for step in dis.get_instructions(code):
         if step.opname == "STORE_GLOBAL" or (step.opname == "STORE_DEREF" and step.argval in closure):
             return str(step.argval)
@@ -82,9 +101,13 @@ def _find_change(code: CodeType, variables: dict[str, object], closure: tuple[st
             if name := _find_changing_value(step, variables):
                 return name
             if step.argval in variables:
-                loaded_at[start] = step.argval
-        elif start in loaded_at and _changes(step, variables[loaded_at[start]]):
-            return loaded_at[start]
+                loaded_at[start] = (step.argval, variables[step.argval])
+        elif start in loaded_at:
+            name, value = loaded_at[start]
+            if _changes(step, value):
+                return name
+            if step.opname == "LOAD_ATTR" and not issubclass(type(value), COLLECTIONS):  # as in `self.seen.add(key)`
+                loaded_at[start] = (name, inspect.getattr_static(value, step.argval, None))
     return ""
 
 

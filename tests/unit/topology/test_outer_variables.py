@@ -1,5 +1,7 @@
 """A function that changes a variable outside itself gets a warning when `-p` divides its step."""
 
+import logging
+import os
 import re
 from functools import partial
 from itertools import count
@@ -57,6 +59,26 @@ def call_helper(row):
     return count_in_dict(row)
 
 
+class Visitors:
+    def __init__(self):
+        self.seen = {"admin"}
+
+    def is_known(self, user):
+        return user in self.seen
+
+    def is_new(self, user):
+        is_known = self.is_known(user)
+        self.remember(user)
+        return not is_known
+
+    def remember(self, user):
+        self.seen.add(user)
+
+
+VISITORS = Visitors()
+LOG = logging.getLogger(__name__)
+
+
 @pytest.mark.parametrize(
     ("function", "variable"),
     [
@@ -70,6 +92,8 @@ def call_helper(row):
         (lambda row: row in SEEN, "SEEN"),
         (lambda row: NAMES.append(row), "NAMES"),
         (lambda rows: [next(NUMBERS) for _ in rows], "NUMBERS"),
+        (lambda row: VISITORS.is_new(row["user"]), "VISITORS"),
+        (lambda row: VISITORS.seen.add(row), "VISITORS"),
     ],
 )
 def test_a_changed_variable_is_found(function, variable):
@@ -88,6 +112,11 @@ def convert(row):
 @pytest.mark.parametrize("function", [convert, str.upper, len, None, partial(round, ndigits=2)])
 def test_reading_outer_variables_and_changing_local_ones_is_fine(function):
     assert find_changed_variable([function]) == ""
+
+
+def test_an_object_that_is_only_read_or_belongs_to_a_library_is_fine():
+    assert find_changed_variable([lambda row: VISITORS.is_known(row["user"])]) == ""
+    assert find_changed_variable([lambda row: LOG.info(os.environ.get(row))]) == ""
 
 
 def warn_of_step(settings, **options):
