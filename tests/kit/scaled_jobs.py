@@ -139,6 +139,11 @@ def finer_windows(folder):
     return finish(folder, counts.map(lambda window: {"user": window.key[0], "end": window.end}), table(folder))
 
 
+def finer_counts(folder):
+    counts = orders(folder).key_by("user", "item").count()
+    return finish(folder, counts.map(lambda pair: {"user": pair[0][0], "orders": pair[1]}), table(folder))
+
+
 def add_in_order(total, order):
     return {**order, "cents": (total["cents"] * 31 + order["cents"]) % 1000}
 
@@ -307,11 +312,16 @@ def sql_top(folder):
     return query(folder, "SELECT id::TEXT, cents // 100 AS c FROM orders ORDER BY c DESC LIMIT 5")
 
 
+def sql_equal_versions(folder):
+    select = "SELECT a.id::TEXT, b.cents FROM orders a ASOF JOIN orders b ON a.user = b.user AND a.t > b.t"
+    return query(folder, select, key="", times=TIMES)
+
+
 STREAMS = [totals, convert, one_file, balances, outliers, equal_times, deduplicate, mirror, candles, top_counts]
-STREAMS += [reduced, ties, ties_in_windows]
+STREAMS += [finer_counts, reduced, ties, ties_in_windows]
 STREAMS += [sessions, silence, finer_windows, calls, map_in_one_task, callable_object]
 CLASSES = [classes, divisible_state, divisible_windows, built_in_bolt]
 QUERIES = [sql_totals, sql_windows, sql_keyed_source, sql_mirror, sql_last, sql_any_value, sql_first_row, sql_lag]
-QUERIES += [sql_moving_sum, sql_top]
+QUERIES += [sql_moving_sum, sql_top, sql_equal_versions]
 JOBS = [*STREAMS, *CLASSES, *QUERIES]
 LOSE_MEMORY = [callable_object]  # in any restart

@@ -1,5 +1,6 @@
 """Which components `-p` divides, what it says of the others, and how a plan stores it."""
 
+from dataclasses import dataclass
 from functools import partial
 from importlib import import_module
 
@@ -9,7 +10,7 @@ from msgspec import structs
 from kit import scaled_jobs
 from kit.scaled_jobs import divisible, finish, orders, parse
 from kit.task_counts import plan_of
-from rainband import InvalidConfig, LocalCluster, ReliableSpout, Sink, UsageError, sources
+from rainband import InvalidConfig, LocalCluster, ReliableSpout, Sink, State, UsageError, sources
 from rainband.client.review import review_deploy
 from rainband.client.submission import Adjustments
 from rainband.metrics.diagnosis import diagnose
@@ -125,6 +126,37 @@ def test_a_users_class_is_divided_only_if_it_says_so(folder):
     assert tasks_of(divided(scaled_jobs.callable_object(folder)))["new"] == 1
     new = orders(folder).filter(divisible(scaled_jobs.IsNew()), name="new")
     assert tasks_of(divided(finish(folder, new)))["new"] == 3
+
+
+def test_a_users_class_may_have_something_else_named_divisible(folder):
+    @dataclass
+    class WithField(scaled_jobs.Parse):
+        divisible: int
+        label: str
+
+    class WithProperty(scaled_jobs.Parse):
+        @property
+        def divisible(self):
+            raise ZeroDivisionError
+
+    class WithState(scaled_jobs.Stats):
+        divisible = State(0)
+
+    for parser in (WithField(3, "fizz"), WithProperty()):
+        topology = scaled_jobs.with_classes(scaled_jobs.spout(folder), parser, WithState(), FileSink(folder / "out"))
+        assert tasks_of(divided(topology)) == {"rows": 1, "parse": 1, "main": 1, "out": 3}
+    assert not hasattr(scaled_jobs.Parse(), "divisible")
+
+
+def test_several_workers_get_no_advice_that_would_leave_the_users_classes_undivided(folder):
+    assert warn_of_single_tasks(scaled_jobs.classes(folder).with_config({"topology.workers": 2}).plan) == []
+    (warning,) = warn_of_single_tasks(scaled_jobs.convert(folder).with_config({"topology.workers": 2}).plan)
+    assert "Pass -p 2" in warning
+
+
+def test_rows_stay_in_order_before_a_count_whose_results_must(folder):
+    reasons = divide(scaled_jobs.finer_counts(folder).plan, 3).reasons
+    assert reasons["rows"].startswith("'out' needs the files in order")
 
 
 def test_a_divisible_subclass_of_a_file_source_still_keeps_its_files_in_order(folder):
