@@ -1,5 +1,7 @@
 """A worker measures its imports, and the first start of each component."""
 
+import mmap
+
 from rainband.records.heartbeats import LoadedMemory
 from rainband.worker.process.loaded_memory import LoadMeter, measure_own_bytes
 
@@ -28,5 +30,8 @@ def test_a_later_start_adds_only_new_components():
 
 def test_a_model_shows_in_the_measurement():
     before = measure_own_bytes()
-    model = b"w" * 50_000_000
-    assert measure_own_bytes() - before > len(model) / 2
+    # Fresh pages, because malloc could reuse those that earlier tests have freed.
+    with mmap.mmap(-1, 50_000_000, flags=mmap.MAP_PRIVATE) as model:
+        for offset in range(0, len(model), mmap.PAGESIZE):
+            model[offset] = 1
+        assert measure_own_bytes() - before > len(model) / 2
