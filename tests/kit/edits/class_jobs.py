@@ -404,7 +404,7 @@ class Step(JoinBolt):
         self.emit([left["n"], right["n"]])
 
     def unmatched(self, tup):
-        self.emit([tup["n"], None] if tup.component == "a" else [None, tup["n"]])
+        self.emit([tup["n"], None] if tup["kind"] != "price" else [None, tup["n"]])
 """
 
 add_job(

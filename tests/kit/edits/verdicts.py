@@ -47,7 +47,7 @@ def judge_edit(cell, config=None):
     if not can_build(cell):
         return Verdict.INVALID
     with start_run(cell.old.replace(DOWN, "True"), config) as run:
-        deploy = deploy_halfway(run, cell)
+        deploy = deploy_halfway(run, cell, has_outage=DOWN in cell.old)
         if deploy.needs_new_topology:
             return Verdict.REFUSED
         run.feed(DEPLOY_AT, END)
@@ -77,8 +77,8 @@ def judge_rollback(cell, with_state):
     """
     if not can_build(cell):
         return Verdict.INVALID
-    with start_run(cell.old.replace(DOWN, "True")) as run:
-        deploy = deploy_halfway(run, cell)
+    with start_run(cell.old) as run:
+        deploy = deploy_halfway(run, cell, has_outage=False)  # or the rollback would return to it
         if deploy.needs_new_topology:
             return Verdict.REFUSED
         run.feed(DEPLOY_AT, ROLLBACK_AT)
@@ -126,9 +126,9 @@ def is_harmless(cell):
 # The deploy
 
 
-def deploy_halfway(run, cell):
+def deploy_halfway(run, cell, has_outage):
     """Feed the first half of the rows, and deploy the edit as its refusals advise. Raises Fault."""
-    if DOWN in cell.old:
+    if has_outage:
         run.feed_in_outage(0, DEPLOY_AT)
     else:
         run.feed(0, DEPLOY_AT)
@@ -230,7 +230,7 @@ def check_progress(cell, results):
 
 
 def lacks_last_results(reference, table, rows):
-    later = list_later_results(reference, table)
+    later = [row for row in list_later_results(reference, table) if row.get("k") != NEW_LABEL]
     return bool(later) and not count_content(later[-3:]) & count_content(rows)
 
 

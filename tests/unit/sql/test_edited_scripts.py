@@ -157,6 +157,16 @@ def test_swapped_sides_are_refused(script, left, right):
     assert [refusal.why for refusal in review.refusals] == ["the sides of 'pairs-join' are swapped"]
 
 
+def test_swapped_sides_of_an_asof_join_are_refused():
+    def joining(left, right):
+        tables = TABLES.replace("channel TEXT) WITH", "channel TEXT, t TIMESTAMPTZ, WATERMARK FOR t AS t) WITH")
+        on = f"orders.channel = payments.channel AND {left}.t >= {right}.t"
+        return f"{tables} INSERT INTO pairs SELECT orders.id, payments.id FROM {left} ASOF JOIN {right} ON {on};"
+
+    review = review_of(joining("orders", "payments"), joining("payments", "orders"))
+    assert "the sides of 'pairs-order' are swapped" in [refusal.why for refusal in review.refusals]
+
+
 def test_swapped_tables_of_an_earlier_release_get_a_warning():
     old = JOIN.format("orders JOIN payments")
     (warning,) = review_of(old, JOIN.format("payments JOIN orders"), strip=True).warnings
