@@ -32,7 +32,8 @@ def find_steps_matched_by_order(mapping: StateMapping) -> Iterator[str]:
         before = old_twins.get(kind, {})
         edited = [name for name in twins if before.get(name, twins[name]) != twins[name]]
         is_unsure = any(mapping.keeps_state(name) and (name, "") not in mapping.renamed for name in edited)
-        if is_unsure and len(twins) > 1:
+        changed = [name for name in {*before, *twins} if before.get(name) != twins.get(name)]
+        if is_unsure and len(twins) > 1 and len(changed) > 1:  # one statement alone cannot have changed places
             yield (
                 f"{', '.join(map(repr, twins))} get their state by their order in the script, because one version, or "
                 "Nimbus, is of a release before 0.17.0. If their statements have changed places, use --rename-state, "

@@ -137,6 +137,7 @@ def test_edited_statements_of_an_earlier_release_get_a_notice():
     (notice,) = review_of(inserts("web", "shop"), inserts("shop", "app"), strip=True).notices
     assert notice.startswith("'sales-group', 'sales-group_1' get their state by their order in the script")
     assert review_of(inserts("web", "shop"), inserts("web", "shop"), strip=True).notices == []
+    assert review_of(inserts("web", "shop"), inserts("web", "app"), strip=True).notices == []
 
 
 JOIN = TABLES + "INSERT INTO pairs SELECT orders.id, payments.id FROM {} USING (channel);"

@@ -1,6 +1,7 @@
 """State, waiting rows and dead letters stay with their step when a stream is edited, or the deploy says why not."""
 
 from dataclasses import dataclass
+from functools import reduce
 
 import pytest
 from msgspec.structs import replace
@@ -167,6 +168,52 @@ def test_swapped_lambdas_on_one_source_get_a_warning():
     review = review_of(funnel(*filters), funnel(*reversed(filters)))
     assert not review.refused
     assert "seem to be swapped" in review.warnings[0]
+
+
+def is_large(order):
+    return order["qty"] > 1
+
+
+def joining_itself(left, right):
+    """Each side is a list of filters."""
+
+    def join(orders):
+        sides = [reduce(lambda side, keeps: side.filter(keeps), filters, orders) for filters in (left, right)]
+        return sides[0].key_by("item").join(sides[1].key_by("item"), (0, 60), lateness_s=5)
+
+    return shop(join)
+
+
+def test_swapped_functions_on_one_source_are_refused():
+    (refusal,) = review_of(joining_itself([is_paid], [is_large]), joining_itself([is_large], [is_paid])).refusals
+    assert refusal.why == "the sides of 'join' are swapped"
+
+
+def test_a_step_that_moves_to_the_other_side_is_not_refused():
+    left = [lambda order: order["item"] == "tea"]
+    right = [lambda order: order["item"] == "jam"]
+    assert not review_of(joining_itself([*left, is_paid], right), joining_itself(left, [*right, is_paid])).refused
+
+
+def test_reordered_unnamed_sources_are_not_taken_for_swapped_sides():
+    def joining(*files):
+        builder = StreamBuilder("shop")
+        spouts = {name: FileSpout(f"{name}.jsonl", outputs=FIELDS, event_time="at", follow=True) for name in files}
+        keyed = {name: builder.source(spout).key_by("item") for name, spout in spouts.items()}
+        write(keyed["orders"].join(keyed["payments"], (-60, 60), lateness_s=5))
+        write(keyed["orders"].count(), "counts")
+        return builder.create_topology()
+
+    edited = joining("payments", "orders")
+    with drive_topology(joining("orders", "payments")) as job:
+        for source in ("source", "source-2"):
+            job.send(source, ["tea", 100, 1, T0])
+        review = dry_run(job, edited)
+        assert ([refusal.component for refusal in review.refusals], review.warnings) == (["source", "source-2"], [])
+        with pytest.raises(Refused, match="--rename-state source=source-2 --rename-state source-2=source"):
+            job.deploy(edited)
+        advised = dry_run(job, edited, rename_state={"source": "source-2", "source-2": "source"})
+        assert (advised.refusals, advised.warnings) == ([], [])
 
 
 # Fields
