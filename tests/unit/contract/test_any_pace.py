@@ -36,6 +36,8 @@ UNREPORTED = {
     "run_topology": {"class_ttl_of_two", "first_of_two", "first_rekeyed", "join_state"},
     "partition-mute": {"class_ttl", "state_ttl"},
 }
+# These take the rows of two sources unsorted. On a restless clock, either source may be read first at any pace.
+FOLLOW_ARRIVAL = {"class_ttl_of_two", "first_of_two"}
 NOT_COMPARED = {
     "Aligned": "the base class of Tumbling and Sliding",
     "LookupBolt": "the earlier name of LatestJoinBolt",
@@ -106,7 +108,7 @@ def test_that_also_holds_on_a_restless_clock(job, pace_name):
     with restless(f"{job} {pace_name}"):
         outcome = runs.run(build(pace), pace)
     broken = runs.find_broken_promises(compared, run_live(job), outcome, pace)
-    assert {name: broken[name] for name in broken.keys() - UNREPORTED.get(pace_name, set())} == {}
+    assert {name: broken[name] for name in broken.keys() - UNREPORTED.get(pace_name, set()) - FOLLOW_ARRIVAL} == {}
 
 
 @pytest.mark.slow
