@@ -27,7 +27,7 @@ class Basis(msgspec.Struct, frozen=True, omit_defaults=True):
     among: tuple[str, ...] = ()
     """All fields of a bolt's input, or the columns of a query's source."""
     timers: tuple[str, ...] = ()
-    """Its callbacks for timers."""
+    """The names of its timer callbacks."""
     table: tuple[str, ...] = ()
     """The component and the stream that supply the table of a table join."""
     time: tuple[str, ...] = ()

@@ -92,8 +92,8 @@ class CrossProducts:
 
         def is_linked(item: Item) -> bool:
             before = _columns_of(order)
-            own = _columns_of([item])
-            return any(used & before and used & own and used <= before | own for used in equalities)
+            added = _columns_of([item])
+            return any(used & before and used & added and used <= before | added for used in equalities)
 
         while waiting:
             place = next((place for place, item in enumerate(waiting) if is_linked(item)), None)

@@ -59,9 +59,9 @@ class LaterTables:
 
     def _is_linked_to_stream(self, earlier: Sequence[Item]) -> bool:
         """Whether the conditions so far link the item with the stream, also through the `earlier` static tables."""
-        own = _columns_of(self.item)
+        item_columns = _columns_of(self.item)
         conditions = [*self.conditions, *[part for table in [*earlier, self.item] for part in table.on]]
-        checked = [columns_in(part) for part in _select_within(conditions, own.union(self.rows.columns))]
+        checked = [columns_in(part) for part in _select_within(conditions, item_columns.union(self.rows.columns))]
         waiting = [table for table in earlier if not table.is_lateral and self.catalog.is_static(table.node)]
         reached = self.rows.columns.keys() - _columns_of(*waiting)
 
@@ -185,11 +185,11 @@ class LaterTables:
 
     def _write_guard(self, table: Item, conditions: list[Node]) -> str:
         """Return SQL that is false only for rows that the join with `table` filters out, or '' if it filters none."""
-        own = _columns_of(table)
-        known = own.union(self.rows.columns)
-        where = [condition for condition in _select_within(conditions, known) if columns_in(condition) & own]
+        table_columns = _columns_of(table)
+        known = table_columns.union(self.rows.columns)
+        where = [condition for condition in _select_within(conditions, known) if columns_in(condition) & table_columns]
         on = _select_within(filter(can_copy, table.on), known)
-        if not columns_in(*where, *on) - own:
+        if not columns_in(*where, *on) - table_columns:
             return ""
         if table.kind in ("INNER", "SEMI", "ASOF"):
             derived = self._derive(table, [*where, *on], partners=[self.item, *self.later])
@@ -200,7 +200,9 @@ class LaterTables:
         matches = f"SELECT 1 FROM {derived} WHERE {self._all_may_hold(on, if_failing=False)}"
         if table.kind == "ANTI":
             return f"NOT EXISTS ({matches})"
-        unmatched = [condition.transform(lambda node: self._replace_with_null(node, own)) for condition in where]
+        unmatched = [
+            condition.transform(lambda node: self._replace_with_null(node, table_columns)) for condition in where
+        ]
         passes_unmatched = f"NOT EXISTS ({matches}) AND {self._all_may_hold(unmatched)}"
         return f"(EXISTS ({matches} AND {self._all_may_hold(where)}) OR ({passes_unmatched}))"
 
