@@ -92,28 +92,27 @@ def _list_outer_variables(function: FunctionType) -> dict[str, object]:
 
 def _find_change(code: CodeType, variables: dict[str, object], closure: tuple[str, ...]) -> str:
     # An expression such as `counts[key]` begins where the name of its variable does.
-    loaded_at: dict[tuple[int | None, int | None], tuple[str, object]] = {}
+    loaded_at: dict[tuple[int | None, int | None], tuple[str, object] | None] = {}
+    unplaced: tuple[str, object] | None = None  # since Python 3.13, the second of two loads has no position
     for step in dis.get_instructions(code):
         if step.opname == "STORE_GLOBAL" or (step.opname == "STORE_DEREF" and step.argval in closure):
             return str(step.argval)
         start = (step.positions.lineno, step.positions.col_offset) if step.positions else (None, None)
         if step.opname.startswith(LOADS):
-            if name := _find_changing_value(step, variables):
+            names: tuple[str, ...] = step.argval if isinstance(step.argval, tuple) else (step.argval,)
+            if name := next((name for name in names if _is_made_to_change(variables.get(name))), ""):
                 return name
-            if step.argval in variables:
-                loaded_at[start] = (step.argval, variables[step.argval])
-        elif start in loaded_at:
-            name, value = loaded_at[start]
+            loaded = [(name, variables[name]) if name in variables else None for name in names]
+            loaded_at[start] = loaded[0]
+            if len(loaded) > 1:
+                unplaced = loaded[1]
+        elif (subject := loaded_at.get(start, unplaced)) is not None:
+            name, value = subject
             if _changes(step, value):
                 return name
             if step.opname == "LOAD_ATTR" and not issubclass(type(value), COLLECTIONS):  # as in `self.seen.add(key)`
                 loaded_at[start] = (name, inspect.getattr_static(value, step.argval, None))
     return ""
-
-
-def _find_changing_value(load: dis.Instruction, variables: dict[str, object]) -> str:
-    names = load.argval if isinstance(load.argval, tuple) else [load.argval]  # Python 3.13 loads two at once
-    return next((name for name in names if _is_made_to_change(variables.get(name))), "")
 
 
 def _changes(step: dis.Instruction, value: object) -> bool:
