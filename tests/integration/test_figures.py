@@ -19,7 +19,7 @@ from rainband.client.notebook import summary_of
 from rainband.config.settings import Config
 from rainband.ui.server import PageServer
 
-counted = project_module("counted")
+known_counts = project_module("known_counts")
 # The rows of one batch
 ON_TIME, LATE, FILTERED, RAISING, UNREADABLE = 90, 4, 10, 3, 2
 PASSED = ON_TIME + LATE
@@ -202,7 +202,7 @@ def test_every_front_end_shows_the_known_counts(front_ends, tmp_path: Path):
     cluster = front_ends.cluster
     path = tmp_path / "orders.csv"
     path.write_text("shop,cents,at\n")
-    running = cluster.submit(counted.topology(str(path)))
+    running = cluster.submit(known_counts.topology(str(path)))
     known = Known(batches=1, batches_of_version=1)
     feed_batch(running, path, known)
     front_ends.compare(known)
@@ -213,7 +213,7 @@ def test_every_front_end_shows_the_known_counts(front_ends, tmp_path: Path):
     feed_batch(running, path, known)
     front_ends.compare(known)
 
-    running = cluster.submit(counted.topology(str(path)), replace=True)
+    running = cluster.submit(known_counts.topology(str(path)), replace=True)
     running.wait_running(60)
     known = Known(batches=3, batches_of_version=1)
     feed_batch(running, path, known)
