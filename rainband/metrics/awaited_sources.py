@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 
 from rainband.metrics.diagnosis import listed
 from rainband.metrics.standstill import clock_of, explanation, has_waiting_work, origin_of, waits_for_time
+from rainband.metrics.trends import LATELY_S
 from rainband.records.health import Finding, Verdict
 from rainband.records.heartbeats import Activity
 from rainband.records.statistics import Statistics
@@ -58,7 +59,8 @@ def find_waits_for_tables(now: Statistics, findings: Iterable[Finding]) -> Itera
         return
     for name, component in now.components.items():
         clock = clock_of(now.components, name)
-        if waits_for_time(component) and (clock.awaited_spouts or clock.awaited_bolts):
+        is_overdue = waits_for_time(component) and clock.still_s >= LATELY_S  # until then, the table may be loading
+        if is_overdue and (clock.awaited_spouts or clock.awaited_bolts):
             yield Finding.of(Verdict.HEALTHY, KIND, explanation(now.components, name), "", name)
 
 

@@ -191,7 +191,7 @@ def read_findings(running, kind):
 def test_health_names_the_rows_that_a_join_waits_for(table, awaited):
     with LocalCluster(virtual_clock=True) as cluster:
         running = submit_with_failing_branch(cluster, table, {})
-        cluster.advance(15)
+        cluster.advance(70)
         assert read_findings(running, "waits_for_source") == [f"`join` has waited N s for {awaited}"]
         assert not [error for error in running.errors() if "live feed" in error.error]
 
@@ -212,8 +212,8 @@ def test_health_names_the_table_of_a_join_above():
         cluster.advance(15)
         first_wait = "`with-region` has waited N s for `regions` to catch up."
         second_wait = f"`join` has waited N s for rows of its table that have yet to pass `with-region`. {first_wait}"
-        assert set(read_findings(running, "waits_for_source")) == {first_wait, second_wait}
-        assert running.statistics().health.verdict == "healthy"
+        assert running.statistics().components["join"].event_clock.awaited_bolts == ("with-region",)
+        assert running.statistics().health.findings == ()  # it may be loading
         cluster.advance(55)
         assert read_findings(running, "waits_for_source") == []
         assert read_findings(running, "standstill") in ([first_wait], [second_wait])
