@@ -170,6 +170,7 @@ def run(case: Case, start: Callable[[], object], stop: Callable[[], object]) -> 
     extents = {f"in-{number}": watching.Extent(0, 0, "") for number in range(case.partitions)}
     watcher = SimpleNamespace(ident=1, errors=[], extents=extents, looks=1, problem="", cluster="", starts={})
     watcher.stopped = watcher.join = Mock()
+    watcher.is_read_by_others = False
     vars(watcher).update(stops=None, renewals=0, has_failed=False, settings={"bootstrap.servers": "broker"})
 
     def write(sink: KafkaSink, tups: Sequence[Tuple], batch: str) -> None:

@@ -535,7 +535,8 @@ def test_a22_a23_a26_what_is_secret_stays_so(keyed: Arena) -> None:
         assert_hidden([*spellings[:2], CANARIES["canary-file"].encode()], Path(f"/proc/{pid}/environ"))
     for pid in workers:
         process = psutil.Process(pid)
-        assert set(process.environ()) <= {*processes.environment(), "RAINBAND_SECRETS", "OMP_NUM_THREADS"}
+        added = {"RAINBAND_SECRETS", "OMP_NUM_THREADS", processes.STARTED_IN}
+        assert set(process.environ()) <= {*processes.environment(), *added}
         own = f"{keyed.topologies('supervisor-1')}"
         assert process.cwd().startswith(own)
         assert not [file.path for file in process.open_files() if "nimbus" in Path(file.path).parts[-2:]]

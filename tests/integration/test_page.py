@@ -177,6 +177,7 @@ def test_one_number_is_previewed_and_then_rescales(address, browser, cluster, tm
     browser.run("document.querySelector('dialog .sure').click()")
     now = running.wait_until(lambda now: now.workers_running == 2, 120)
     assert [now.components[name].tasks for name in ("rows", "first", "out")] == [1, 2, 2]
+    browser.open(address)  # or the page would ask for a topology that is gone
     running.kill(wait_s=0)
 
 

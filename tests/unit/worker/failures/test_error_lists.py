@@ -210,7 +210,7 @@ def test_deploying_the_advised_line_ends_the_wait(cluster):
     assert "gives_up_on=(KeyError,)" in printed[-1]
     running = cluster.submit(counted(gives_up_on=(KeyError,)), replace=True)
     assert running.wait_drained(30).dead_letters == 11
-    assert "KeyError" not in cures(running)
+    assert "gives_up_on" not in cures(running)
 
 
 def test_advice_on_dead_letters_names_no_class(cluster):
