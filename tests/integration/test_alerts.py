@@ -87,13 +87,16 @@ def test_each_panel_has_a_value_when_prometheus_scrapes_once_a_minute(tmp_path):
     panels = json.loads((MONITORING / "grafana.json").read_text())["panels"]
     queries = [target["expr"].replace("$topology", "shop") for panel in panels for target in panel["targets"]]
     names = {name for query in queries for name in re.findall(r"rainband_\w+", query)}
-    has_value = {"eval_time": "10m30s", "exp_samples": [{"labels": "{}", "value": 1}]}
+    counts = {query: 2 if "spout_info" in query else 1 for query in queries}  # that one shows the spout and the bolt
     series = [name + SHOP for name in names]
     series.append("rainband_component_executed_total" + of_component("bolt"))  # `spout_info` marks the other as a spout
     test = {
         "interval": "1m",
         "input_series": [{"series": name, "values": "0+600x20"} for name in series],
-        "promql_expr_test": [{"expr": f"count({query})", **has_value} for query in queries],
+        "promql_expr_test": [
+            {"expr": f"count({query})", "eval_time": "10m30s", "exp_samples": [{"labels": "{}", "value": count}]}
+            for query, count in counts.items()
+        ],
     }
     check_with_promtool([test], tmp_path)
 
