@@ -40,6 +40,7 @@ def warn_of_time(declaration: Declaration, plan: Plan) -> Iterator[str]:
         yield from _warn_of_processing_time(declared, known, plan)
         yield from _warn_of_gaps(declared, plan.components[declared.id])
         yield from _warn_of_result_time(declared, known, plan)
+        yield from _warn_of_batch_times(declared, plan)
         yield from _warn_of_key_order(declared, plan.components[declared.id])
         yield from _warn_of_batch_wait(declared, plan)
         yield from _warn_of_early_end(plan.components[declared.id], plan)
@@ -131,6 +132,18 @@ def _warn_of_result_time(
                 f"'{name}' joins by the time of the results of '{declared.id}', which is that of the later row, or the "
                 f"end of within_s for an unmatched one. Give '{declared.id}' result_time=\"left\" to join by the time "
                 'of its left row, or result_time="later" to keep this'
+            )
+
+
+def _warn_of_batch_times(declared: DeclaredComponent, plan: Plan) -> Iterator[str]:
+    """A query that keeps rows without a window, as DISTINCT does, loses the event time of each row."""
+    if not getattr(declared.snapshot.original, "_has_batch_times", False):
+        return
+    if any(spout.dated and declared.id in plan.downstream(spout.id) for spout in plan.components.values()):
+        for name in _list_next_timed_bolts(plan, declared.id):
+            yield (
+                f"the rows of the query '{declared.id}' get the event time of their batch, so the results of '{name}' "
+                "can vary between runs. Move that step into the query, or replace DISTINCT by key_by(...).first()"
             )
 
 

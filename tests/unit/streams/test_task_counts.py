@@ -75,12 +75,24 @@ def test_more_tasks_give_the_same_result_or_a_warning(names, end, ways):
 @pytest.mark.parametrize(("names", "end", "ways"), choose_chains(seed=2))
 def test_a_restless_clock_gives_the_same_result_or_a_warning(names, end, ways):
     try:
-        expected = run(build_chain(names, end, seed=2), seed=2)
+        topology = build_chain(names, end, seed=2)
     except QueryRefused:
         pytest.skip("SQL refuses a window after a source without event times")
+    if any("event time of their batch" in warning for warning in topology.warnings):
+        pytest.skip("the job warns that its results can vary")
+    expected = run(topology, seed=2)
     with restless(f"{names} {end}"):
         outcome = run_with_more_tasks(names, end, Random(f"{names} {end}").choice(ways), seed=2)
     assert outcome.warnings or outcome.result == expected.result
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("names", "count"), [(["sql_distinct", "sessions"], 1), (["sql_distinct"], 0), (["sql_select", "sessions"], 0)]
+)
+def test_a_window_after_a_query_that_loses_event_times_gets_a_warning(names, count):
+    warnings = build_chain(names, "append", seed=1).warnings
+    assert sum("event time of their batch" in warning for warning in warnings) == count
 
 
 @pytest.mark.slow
