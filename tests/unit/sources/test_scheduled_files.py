@@ -6,9 +6,9 @@ import time
 
 import pytest
 
-from rainband import InvalidTopology, TopologyBuilder
+from rainband import InvalidTopology, LocalCluster, TopologyBuilder
 from rainband.cli.main import run
-from rainband.sources import GeneratedSpout, KinesisSpout, PostgresChanges, ScheduleSpout, SqlSpout
+from rainband.sources import FileSpout, GeneratedSpout, KinesisSpout, PostgresChanges, ScheduleSpout, SqlSpout
 from rainband.sources.files.source import FileSource
 
 pytestmark = pytest.mark.slow
@@ -171,3 +171,13 @@ def test_a_source_that_the_next_run_could_not_continue_is_refused(make_spout):
     builder.set_spout("orders", make_spout())
     with pytest.raises(InvalidTopology, match="'orders' cannot continue where a bounded run has ended"):
         builder.create_topology()._as_scheduled()
+
+
+def test_a_single_bounded_run_shares_out_files_that_are_named_like_rotations(tmp_path):
+    for number in range(4):
+        (tmp_path / f"part-{number}.jsonl").write_text(lines(number))
+    builder = TopologyBuilder("parts")
+    builder.set_spout("rows", FileSpout(tmp_path / "*.jsonl", follow=True, outputs=["at"]), parallelism=2)
+    with LocalCluster(virtual_clock=True) as cluster:
+        tasks = cluster.submit(builder.create_topology().bounded()).wait_drained(30).tasks
+        assert [task.emitted for task in tasks if task.component == "rows"] == [2, 2]
