@@ -27,6 +27,7 @@ from rainband.sql.plan import (
 from rainband.sql.running.arrival import sort_like, sort_pairs
 from rainband.sql.running.bad_rows import ROW_ERRORS, bad_rows, by_halving
 from rainband.sql.running.broken_functions import BROKEN_ROWS, FunctionWatch
+from rainband.sql.running.narrowing import NarrowingStatement
 from rainband.sql.running.statements import FEW_ROWS, Statement, Tables
 from rainband.sql.running.tables import Arrow, with_column, without
 from rainband.sql.running.views import show_table
@@ -53,7 +54,7 @@ class Step:
         self.watches = watches
         self.connection = connection
         self.statements = statements
-        self.prepared = [Statement(connection, sql) for sql in statements]
+        self.prepared = [NarrowingStatement(connection, sql) for sql in statements]
 
     def compute(
         self, table: Arrow, fetch: Callable[[Any], Result], known: dict[int, str] | None = None

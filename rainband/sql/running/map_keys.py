@@ -1,0 +1,115 @@
+"""Finds the maps in which a statement only looks up constant keys, as in `labels['shop']`.
+
+The same SQL can read a struct with a field for each of those keys, and gets the same values from it.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import NamedTuple
+
+from sqlglot import exp
+
+from rainband.sql.plan import INPUT
+from rainband.sql.syntax import Node, QueryRefused, parse, quote
+
+# Arrow has these types too, so the cast of a whole map cannot fail for a value that the struct leaves out.
+NUMBER_TYPE = r"U?(?:TINYINT|SMALLINT|INTEGER|BIGINT)|FLOAT|DOUBLE|DECIMAL\(\d+,\d+\)"
+ITEM_TYPE = rf"{NUMBER_TYPE}|VARCHAR|BOOLEAN|DATE|TIMESTAMP(?: WITH TIME ZONE)?"
+TYPED_MAP = re.compile(rf'CAST\("(?P<column>[^"]+)" AS MAP\(VARCHAR, (?P<item_type>{ITEM_TYPE})\)\) AS "(?P=column)"')
+ROW_CLAUSES = {"expressions", "from_", "joins", "where"}  # a query with any other may compare whole rows
+ANY_KEY = "any"  # a struct needs a field, even if it is only tested for NULL
+
+
+class NarrowedMap(NamedTuple):
+    """A map `column` of the input, and the `keys` that a statement looks up in it."""
+
+    column: str
+    keys: list[str]
+
+
+def narrow_maps(sql: str) -> tuple[str, list[NarrowedMap]]:
+    """Return a statement that takes structs in place of such maps, and these maps."""
+    matches = list(TYPED_MAP.finditer(sql))
+    if not matches:
+        return sql, []
+    try:
+        (query,) = parse(sql)
+    except (QueryRefused, RecursionError):  # DuckDB takes more than sqlglot does
+        return sql, []
+    maps = []
+    for match in matches:
+        column = match["column"]
+        if keys := _find_keys(query, column):
+            fields = ", ".join([f"{quote(key)} {match['item_type']}" for key in keys])
+            sql = sql.replace(match[0], f"CAST({quote(column)} AS STRUCT({fields})) AS {quote(column)}")
+            maps.append(NarrowedMap(column, keys))
+    return sql, maps
+
+
+def _find_keys(query: Node, column: str) -> list[str]:
+    """Return the keys that `query` looks up in a map. There are none if it needs the whole map, or does not read it."""
+    uses = _find_uses(query, column)
+    if uses is None:
+        return []
+    keys = set()
+    for use in uses:
+        if not isinstance(use, exp.Column) or use.table:
+            return []
+        if key := _get_constant_key(use):
+            keys.add(key)
+        elif not (isinstance(use.parent, exp.Is) and isinstance(use.parent.expression, exp.Null)):
+            return []
+    if len({key.lower() for key in keys}) < len(keys):  # a struct ignores case
+        return []
+    return sorted(keys) or ([ANY_KEY] if uses else [])
+
+
+def _find_uses(query: Node, column: str) -> list[Node] | None:
+    """Return what refers to an input column or to its copies. Returns None if a copy is part of the result."""
+    inputs = [table for table in query.find_all(exp.Table) if table.name == INPUT]
+    if len(inputs) != 1:
+        return None
+    select = inputs[0].parent_select
+    assert select is not None
+    copies = [item for item in select.expressions if item.alias == column]
+    names = {column}
+    while names:
+        select = _get_reader(select)
+        if select is None:
+            return None
+        passed = [item for item in select.expressions if _is_copy(item, names)]
+        if not select.is_star:
+            names = set()
+        names |= {item.alias_or_name for item in passed}
+        if names and not ROW_CLAUSES.issuperset([clause for clause, value in select.args.items() if value]):
+            return None
+        copies += passed
+    all_names = {item.alias_or_name.lower() for item in copies}
+    copied = {id(part) for item in copies for part in item.walk()}
+    mentions = [name for name in query.find_all(exp.Identifier) if name.name.lower() in all_names]
+    return [name.parent for name in mentions if name.parent is not None and id(name) not in copied]
+
+
+def _get_reader(select: exp.Select) -> exp.Select | None:
+    """Return the query that has `select` as its FROM clause."""
+    subquery = select.parent
+    if isinstance(subquery, exp.Subquery) and not subquery.alias and isinstance(subquery.parent, exp.From):
+        return subquery.parent_select
+    return None
+
+
+def _is_copy(item: Node, names: set[str]) -> bool:
+    value = item.unalias()
+    return isinstance(value, exp.Column) and not value.table and value.name in names
+
+
+def _get_constant_key(use: exp.Column) -> str:
+    """Return the key that `column['key']` or `(column).key` looks up, or "" for any other use."""
+    parent = use.parent
+    if isinstance(parent, exp.Bracket) and parent.this is use and len(parent.expressions) == 1:
+        return str(parent.expressions[0].name) if parent.expressions[0].is_string else ""
+    if isinstance(parent, exp.Paren) and isinstance(parent.parent, exp.Dot):
+        field = parent.parent.expression
+        return field.name if isinstance(field, exp.Identifier) else ""
+    return ""
