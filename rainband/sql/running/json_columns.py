@@ -35,6 +35,7 @@ class JsonReading:
     form: JsonForm
     is_exact: bool
     errors: set[str] = field(default_factory=set)  # why texts were not JSON, and so have become strings
+    day_numbers: set[int] = field(default_factory=set)  # that were taken for nested dates
 
     @cached_property
     def nested(self) -> JsonReading:

@@ -156,6 +156,18 @@ def test_nanoseconds_do_not_depend_on_neighbours(other_kind, kind, form, text, n
         assert (seen[0] if kind.endswith("]") else seen).value == nanoseconds
 
 
+@pytest.mark.parametrize("neighbours", NEIGHBOURS)
+@pytest.mark.parametrize(("due", "notice_count"), [("2026", 1), ('"2026-03-04"', 0), ("null", 0), ("20260304", 0)])
+def test_a_nested_date_that_counts_days_gets_one_notice(neighbours, due, notice_count):
+    decoder = make_decoder({"id": "BIGINT", "invoice": "STRUCT(due DATE)", "reminders": "DATE[]"})
+    record = f'{{"id":2,"invoice":{{"due":{due}}},"reminders":[]}}'.encode()
+    for _ in range(2):
+        decoder.decode([make_block(decoder, [record, *NEIGHBOURS[neighbours]])])
+    notices = decoder.maker.take_notices()
+    assert len(notices) == notice_count
+    assert all(notice.startswith("column 'invoice' has numbers in a nested DATE") for notice in notices)
+
+
 def test_a_time_beyond_the_range_of_nanoseconds_is_shown_as_text():
     decoder = get_decoder("TIMESTAMP_NS")
     _, [(_, _, error)] = decoder.decode([make_block(decoder, [b'{"the_value":"9999-12-31T00:00:00.123456789"}'])])
