@@ -16,7 +16,10 @@ from rainband.sql.syntax import Node, QueryRefused, parse, quote
 # Arrow has these types too, so the cast of a whole map cannot fail for a value that the struct leaves out.
 NUMBER_TYPE = r"U?(?:TINYINT|SMALLINT|INTEGER|BIGINT)|FLOAT|DOUBLE|DECIMAL\(\d+,\d+\)"
 ITEM_TYPE = rf"{NUMBER_TYPE}|VARCHAR|BOOLEAN|DATE|TIMESTAMP(?: WITH TIME ZONE)?"
-TYPED_MAP = re.compile(rf'CAST\("(?P<column>[^"]+)" AS MAP\(VARCHAR, (?P<item_type>{ITEM_TYPE})\)\) AS "(?P=column)"')
+SIMPLE_MAP = re.compile(rf"MAP\(VARCHAR, (?P<item_type>{ITEM_TYPE})\)")
+TYPED_MAP = re.compile(rf'CAST\("(?P<column>[^"]+)" AS {SIMPLE_MAP.pattern}\) AS "(?P=column)"')
+# The planner expands these in a query, but not in the formula of a computed column.
+UNNAMED_COLUMNS = re.compile(r"COLUMNS\(|#\d|unnamed_subquery", re.IGNORECASE)
 ROW_CLAUSES = {"expressions", "from_", "joins", "where"}  # a query with any other may compare whole rows
 ANY_KEY = "any"  # a struct needs a field, even if it is only tested for NULL
 
@@ -31,7 +34,7 @@ class NarrowedMap(NamedTuple):
 def narrow_maps(sql: str) -> tuple[str, list[NarrowedMap]]:
     """Return a statement that takes structs in place of such maps, and these maps."""
     matches = list(TYPED_MAP.finditer(sql))
-    if not matches:
+    if not matches or UNNAMED_COLUMNS.search(sql):
         return sql, []
     try:
         (query,) = parse(sql)

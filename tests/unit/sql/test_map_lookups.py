@@ -25,11 +25,11 @@ def draw_map(random, values):
     return {key: random.choice([None, *values]) for key in random.sample(KEYS, random.randrange(5))}
 
 
-def draw_rows():
+def draw_rows(row_count=ROW_COUNT):
     random = Random(0)
     return [
         {"id": number, "labels": draw_map(random, ["north", "7", ""]), "sizes": draw_map(random, [0, 3])}
-        for number in range(ROW_COUNT)
+        for number in range(row_count)
     ]
 
 
@@ -80,6 +80,27 @@ def test_a_dead_letter_has_the_whole_map(tmp_path, narrowed_keys):
     (letter,) = outcome.dead
     assert "north" in str(letter.values)
     assert narrowed_keys == {("till",)}
+
+
+@pytest.mark.parametrize("row_count", [50, 2 * FEW_ROWS])
+def test_maps_stay_with_their_rows_beside_computed_columns_and_constraints(tmp_path, narrowed_keys, row_count):
+    columns = "labels MAP(TEXT, TEXT), shop AS labels['shop'], id BIGINT NOT NULL, sizes MAP(TEXT, BIGINT) NOT NULL"
+    rows = draw_rows(row_count)
+    outcome = run(table(tmp_path, "t", rows, delay_s=None, columns=columns) + "SELECT * FROM t")
+    good_rows = [row for row in rows if row["sizes"] is not None]
+    shops = [(row["labels"] or {}).get("shop") for row in good_rows]
+    expected = [(row["labels"], shop, row["id"], row["sizes"]) for row, shop in zip(good_rows, shops, strict=True)]
+    assert outcome.rows == expected
+    assert outcome.statistics.dead_letters == row_count - len(good_rows) > 0
+    assert narrowed_keys == ({("shop",)} if row_count > FEW_ROWS else set())
+
+
+@pytest.mark.parametrize("formula", ["COLUMNS('lab')", "#1"])
+def test_a_formula_gets_the_whole_map_without_naming_it(tmp_path, formula):
+    columns = f"labels MAP(TEXT, TEXT), shop AS labels['shop'], copied AS {formula}::TEXT"
+    rows = [{"labels": {"shop": "north", "till": "7"}}] * 2 * FEW_ROWS
+    outcome = run(table(tmp_path, "t", rows, delay_s=None, columns=columns) + "SELECT DISTINCT shop, copied FROM t")
+    assert outcome.rows == [("north", "{shop=north, till=7}")]
 
 
 def look_up_shops(maps):
