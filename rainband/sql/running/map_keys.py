@@ -6,6 +6,7 @@ The same SQL can read a struct with a field for each of those keys, and gets the
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from sqlglot import exp
@@ -52,9 +53,7 @@ def narrow_maps(sql: str) -> tuple[str, list[NarrowedMap]]:
 
 def _find_keys(query: Node, column: str) -> list[str]:
     """Return the keys that `query` looks up in a map. There are none if it needs the whole map, or does not read it."""
-    uses = _find_uses(query, column)
-    if uses is None:
-        return []
+    uses = _list_uses(query, _find_copies(query, column))
     keys = set()
     for use in uses:
         if not isinstance(use, exp.Column) or use.table:
@@ -68,30 +67,31 @@ def _find_keys(query: Node, column: str) -> list[str]:
     return sorted(keys) or ([ANY_KEY] if uses else [])
 
 
-def _find_uses(query: Node, column: str) -> list[Node] | None:
-    """Return what refers to an input column or to its copies. Returns None if a copy is part of the result."""
-    inputs = [table for table in query.find_all(exp.Table) if table.name == INPUT]
-    if len(inputs) != 1:
-        return None
-    select = inputs[0].parent_select
-    assert select is not None
+def _find_copies(query: Node, column: str) -> list[Node]:
+    """Return the select items that pass an input column on, or none if it reaches the result or a whole-row clause."""
+    selects = [table.parent_select for table in query.find_all(exp.Table) if table.name == INPUT]
+    select = selects[0] if len(selects) == 1 else None
+    if select is None:
+        return []
     copies = [item for item in select.expressions if item.alias == column]
     names = {column}
-    while names:
-        select = _get_reader(select)
-        if select is None:
-            return None
+    while (select := _get_reader(select)) is not None:
         passed = [item for item in select.expressions if _is_copy(item, names)]
-        if not select.is_star:
-            names = set()
-        names |= {item.alias_or_name for item in passed}
-        if names and not ROW_CLAUSES.issuperset([clause for clause, value in select.args.items() if value]):
-            return None
         copies += passed
-    all_names = {item.alias_or_name.lower() for item in copies}
-    copied = {id(part) for item in copies for part in item.walk()}
-    mentions = [name for name in query.find_all(exp.Identifier) if name.name.lower() in all_names]
-    return [name.parent for name in mentions if name.parent is not None and id(name) not in copied]
+        names = {item.alias_or_name for item in passed}.union(names if select.is_star else ())
+        if not names:
+            return copies
+        if any(value and clause not in ROW_CLAUSES for clause, value in select.args.items()):
+            break
+    return []
+
+
+def _list_uses(query: Node, copies: Sequence[Node]) -> list[Node | None]:
+    """Return everything else in `query` that has the name of one of the `copies`."""
+    names = {item.alias_or_name.lower() for item in copies}
+    in_copies = {id(part) for item in copies for part in item.walk()}
+    mentions = [name for name in query.find_all(exp.Identifier) if name.name.lower() in names]
+    return [name.parent for name in mentions if id(name) not in in_copies]
 
 
 def _get_reader(select: exp.Select) -> exp.Select | None:
