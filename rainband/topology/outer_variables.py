@@ -19,6 +19,8 @@ CHANGING_METHODS |= {"popitem", "setdefault", "update"}
 STORES = ("STORE_ATTR", "STORE_SUBSCR", "STORE_SLICE", "DELETE_ATTR", "DELETE_SUBSCR")
 LOADS = ("LOAD_GLOBAL", "LOAD_DEREF", "LOAD_FAST")  # the prefixes of these instructions' names
 
+Subject = tuple[str, object]
+
 
 def find_changed_variable(functions: Iterable[object]) -> str:
     """Return the name of an outer variable that one of the functions changes, or "".
@@ -90,28 +92,59 @@ def _list_outer_variables(function: FunctionType) -> dict[str, object]:
     return variables | (function.__kwdefaults__ or {})
 
 
+class Subjects:
+    """The outer variables on which the instructions of a function act, each with its name and value.
+
+    An expression such as `counts[key]` begins where the name of its variable does.
+    """
+
+    def __init__(self, variables: dict[str, object]) -> None:
+        self._variables = variables
+        self._by_start: dict[tuple[int | None, int | None], Subject | None] = {}
+        self._unplaced: Subject | None = None  # since Python 3.13, the second of two loads has no position
+
+    def get(self, step: dis.Instruction) -> Subject | None:
+        return self._by_start.get(_get_start(step), self._unplaced)
+
+    def note_load(self, step: dis.Instruction) -> list[Subject]:
+        """Return the outer variables among those that an instruction loads."""
+        names = step.argval if isinstance(step.argval, tuple) else (step.argval,)
+        loaded = [(name, self._variables[name]) if name in self._variables else None for name in names]
+        self._by_start[_get_start(step)] = loaded[0]
+        if len(loaded) > 1:
+            self._unplaced = loaded[1]
+        return list(filter(None, loaded))
+
+    def follow_attribute(self, step: dis.Instruction, name: str, value: object) -> None:
+        """Make an attribute the subject of what follows, as in `self.seen.add(key)`."""
+        if step.opname == "LOAD_ATTR" and not issubclass(type(value), COLLECTIONS):
+            self._by_start[_get_start(step)] = (name, inspect.getattr_static(value, step.argval, None))
+
+
+def _get_start(step: dis.Instruction) -> tuple[int | None, int | None]:
+    return (step.positions.lineno, step.positions.col_offset) if step.positions else (None, None)
+
+
 def _find_change(code: CodeType, variables: dict[str, object], closure: tuple[str, ...]) -> str:
-    # An expression such as `counts[key]` begins where the name of its variable does.
-    loaded_at: dict[tuple[int | None, int | None], tuple[str, object] | None] = {}
-    unplaced: tuple[str, object] | None = None  # since Python 3.13, the second of two loads has no position
+    subjects = Subjects(variables)
     for step in dis.get_instructions(code):
         if step.opname == "STORE_GLOBAL" or (step.opname == "STORE_DEREF" and step.argval in closure):
             return str(step.argval)
-        start = (step.positions.lineno, step.positions.col_offset) if step.positions else (None, None)
-        if step.opname.startswith(LOADS):
-            names: tuple[str, ...] = step.argval if isinstance(step.argval, tuple) else (step.argval,)
-            if name := next((name for name in names if _is_made_to_change(variables.get(name))), ""):
-                return name
-            loaded = [(name, variables[name]) if name in variables else None for name in names]
-            loaded_at[start] = loaded[0]
-            if len(loaded) > 1:
-                unplaced = loaded[1]
-        elif (subject := loaded_at.get(start, unplaced)) is not None:
-            name, value = subject
-            if _changes(step, value):
-                return name
-            if step.opname == "LOAD_ATTR" and not issubclass(type(value), COLLECTIONS):  # as in `self.seen.add(key)`
-                loaded_at[start] = (name, inspect.getattr_static(value, step.argval, None))
+        if name := _find_changed_subject(step, subjects):
+            return name
+    return ""
+
+
+def _find_changed_subject(step: dis.Instruction, subjects: Subjects) -> str:
+    if step.opname.startswith(LOADS):
+        return next((name for name, value in subjects.note_load(step) if _is_made_to_change(value)), "")
+    subject = subjects.get(step)
+    if subject is None:
+        return ""
+    name, value = subject
+    if _changes(step, value):
+        return name
+    subjects.follow_attribute(step, name, value)
     return ""
 
 
