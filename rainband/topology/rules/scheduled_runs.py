@@ -18,7 +18,7 @@ def is_scheduled(plan: Plan, spout: ComponentPlan) -> bool:
 
 def may_rest(plan: Plan, spout: ComponentPlan) -> bool:
     """Whether the spout is scheduled, and its rows have event times. The wall clock cannot stand still."""
-    return is_scheduled(plan, spout) and spout.dated and spout.wall_clock_delay_s is None
+    return is_scheduled(plan, spout) and spout.has_event_times
 
 
 def find_needing_end(plan: Plan, spout: str) -> list[str]:
