@@ -7,9 +7,10 @@ import pytest
 
 from kit.queries import bag, in_duckdb, run, table
 from rainband.sql.database import connect, typed
-from rainband.sql.plan import INPUT
-from rainband.sql.running import narrowing
+from rainband.sql.plan import INPUT, Table
+from rainband.sql.running.completion import Completion
 from rainband.sql.running.map_keys import narrow_maps
+from rainband.sql.running.narrowing import MapEntries
 from rainband.sql.running.statements import FEW_ROWS
 from rainband.sql.running.steps import Step, as_rows
 
@@ -37,8 +38,8 @@ def draw_rows(row_count=ROW_COUNT):
 def narrowed_keys(monkeypatch):
     """The keys of the structs that have been made, as a set of tuples."""
     seen = set()
-    to_structs = narrowing._to_structs
-    monkeypatch.setattr(narrowing, "_to_structs", lambda maps, keys: seen.add(tuple(keys)) or to_structs(maps, keys))
+    to_structs = MapEntries.to_structs
+    monkeypatch.setattr(MapEntries, "to_structs", lambda self, keys: seen.add(tuple(keys)) or to_structs(self, keys))
     return seen
 
 
@@ -53,6 +54,7 @@ def narrowed_keys(monkeypatch):
         ("SELECT id, n FROM t JOIN (VALUES ('north', 1)) v(k, n) ON k = labels['shop']", [("shop",)]),
         ("SELECT id, sizes FROM t WHERE labels['shop'] = 'north' AND sizes['till'] > 0", [("shop",)]),
         ("SELECT id FROM t", []),
+        (f"SELECT {', '.join([f'labels.key_{number}' for number in range(20)])}, labels.shop FROM t", []),
         ("SELECT * FROM t WHERE labels['shop'] = 'north'", []),
         ("SELECT labels['shop'], labels['Shop'] FROM t", []),
         ("SELECT labels['shop'], labels[''] FROM t", []),
@@ -130,6 +132,31 @@ def test_a_map_that_repeats_a_key_fails_in_a_batch_of_any_size(key, size):
     shops, bad = look_up_shops(pa.array(maps, TEXT_MAP))
     assert shops == ["north"] * size
     assert list(bad) == [size]
+
+
+def complete(maps, formula):
+    columns = {"id": "BIGINT", "labels": "MAP(VARCHAR, VARCHAR)", "computed": "BIGINT"}
+    rows = pa.table({"id": range(len(maps)), "labels": pa.array(maps, TEXT_MAP)})
+    with connect() as connection:
+        completion = Completion(connection, Table("t", columns, computed={"computed": formula}), has_clock=False)
+        completed, bad = completion.complete(rows)
+    assert completed.column_names == list(columns)
+    return completed.to_pylist(), bad
+
+
+@pytest.mark.parametrize(
+    ("formula", "copies"), [("lag(id) OVER (PARTITION BY id % 7 ORDER BY id DESC)", 1), ("unnest([1, 2])", 2)]
+)
+def test_maps_follow_rows_that_a_formula_reorders_or_repeats(formula, copies):
+    rows, bad = complete([{"shop": str(number)} for number in range(ROW_COUNT)], formula)
+    assert (len(rows), bad) == (copies * ROW_COUNT, {})
+    assert all(row["labels"] == [("shop", str(row["id"]))] for row in rows)
+
+
+@pytest.mark.parametrize("size", [9, ROW_COUNT])
+def test_a_source_with_a_computed_column_rejects_a_repeated_key(size):
+    rows, bad = complete([[("shop", "north")]] * size + [[("till", "a"), ("till", "b")]], "id + 1")
+    assert (len(rows), list(bad)) == (size, [size])
 
 
 @pytest.mark.parametrize(
