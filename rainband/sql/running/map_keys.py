@@ -12,7 +12,7 @@ from typing import NamedTuple
 from sqlglot import exp
 
 from rainband.sql.plan import INPUT
-from rainband.sql.syntax import Node, QueryRefused, parse, quote
+from rainband.sql.syntax import Node, QueryRefused, function_name, parse, quote
 
 # Arrow has these types too, so the cast of a whole map cannot fail for a value that the struct leaves out.
 NUMBER_TYPE = r"U?(?:TINYINT|SMALLINT|INTEGER|BIGINT)|FLOAT|DOUBLE|DECIMAL\(\d+,\d+\)"
@@ -60,7 +60,7 @@ def _find_keys(query: Node, column: str) -> list[str]:
             return []
         if key := _get_constant_key(use):
             keys.add(key)
-        elif not (isinstance(use.parent, exp.Is) and isinstance(use.parent.expression, exp.Null)):
+        elif not _is_null_test(use.parent):
             return []
     if len({key.lower() for key in keys}) < len(keys):  # a struct ignores case
         return []
@@ -105,6 +105,10 @@ def _get_reader(select: exp.Select) -> exp.Select | None:
 def _is_copy(item: Node, names: set[str]) -> bool:
     value = item.unalias()
     return isinstance(value, exp.Column) and not value.table and value.name in names
+
+
+def _is_null_test(node: Node | None) -> bool:
+    return function_name(node) == "count" or (isinstance(node, exp.Is) and isinstance(node.expression, exp.Null))
 
 
 def _get_constant_key(use: exp.Column) -> str:

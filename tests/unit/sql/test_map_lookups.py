@@ -49,6 +49,7 @@ def narrowed_keys(monkeypatch):
         ("SELECT id, labels['shop'], t.labels.till, labels['absent'] FROM t", [("absent", "shop", "till")]),
         ("""SELECT labels['it''s "a"'], labels['größe'] FROM t""", [("größe", 'it\'s "a"')]),
         ("SELECT id FROM t WHERE labels IS NOT NULL AND sizes IS NULL", [("any",)]),
+        ("SELECT id % 3, count(labels), count(sizes) FILTER (id > 9) FROM t GROUP BY 1", [("any",)]),
         ("SELECT labels.Shop, sum(sizes['till']) FROM t GROUP BY ALL", [("Shop",), ("till",)]),
         ("WITH v AS (SELECT labels AS l FROM t) SELECT l['shop'], count(*) FROM v GROUP BY 1", [("shop",)]),
         ("SELECT id, n FROM t JOIN (VALUES ('north', 1)) v(k, n) ON k = labels['shop']", [("shop",)]),
