@@ -12,6 +12,7 @@ from collections import Counter, deque
 
 import msgspec
 
+from rainband.nimbus.checkpointing.pace import Consensus, find_consensus
 from rainband.records.checkpoints import (
     FILES_MAX,
     Checkpoint,
@@ -37,6 +38,7 @@ class TopologyCheckpoints:
         self.parts: dict[Slot, CheckpointPart] = {}
         self._reached: Counter[int] = Counter()  # how many of the `parts` have each number
         self._slots: tuple[Assignment | None, list[Slot]] = None, []
+        self._consensus: tuple[Checkpoint | None, Consensus] = None, Consensus()
         self.recent: deque[CheckpointSummary] = deque(maxlen=RECENT)
         self.has_short_parts = False  # its workers use the short messages
         self.tries = 0  # to store a complete checkpoint, since the last one that was stored
@@ -48,6 +50,14 @@ class TopologyCheckpoints:
         """Why complete checkpoints do not become valid, once several writes in a row have failed."""
         reason = self.refusal or "see its log"
         return f"Nimbus cannot store it: {reason}" if self.tries >= FAILED_WRITES else ""
+
+    def get_consensus(self, checkpoint: Checkpoint | None) -> Consensus:
+        """Return what the parts of a checkpoint say together. They are read once, not for each worker's report."""
+        if checkpoint is None:
+            return Consensus()
+        if self._consensus[0] is not checkpoint:
+            self._consensus = checkpoint, find_consensus(checkpoint)
+        return self._consensus[1]
 
     def not_written(self, reason: str) -> None:
         """Record why the store has refused a complete checkpoint. The next heartbeat completes it again."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import OrderedDict, deque
 from statistics import median
+from typing import NamedTuple
 
 from rainband.records.checkpoints import Checkpoint
 
@@ -22,9 +23,17 @@ def offered_s(checkpoint: Checkpoint) -> float:
     return max(offers) if offers and min(offers) > 0 else 0.0
 
 
-def find_slow_interval(checkpoint: Checkpoint) -> float:
-    """Return the longest interval that one of its workers needs, or 0. Any worker may start the next checkpoint."""
-    return max([part.slow_interval_s for part in checkpoint.parts], default=0.0)
+class Consensus(NamedTuple):
+    """What the parts of a checkpoint say together. Each reply to one of its supervisors needs it."""
+
+    offered_s: float = 0.0
+    slow_interval_s: float = 0.0  # the longest that a worker needs, because any worker may start the next checkpoint
+    waiting_since: dict[str, int] | None = None
+
+
+def find_consensus(checkpoint: Checkpoint) -> Consensus:
+    slow_interval_s = max([part.slow_interval_s for part in checkpoint.parts], default=0.0)
+    return Consensus(offered_s(checkpoint), slow_interval_s, checkpoint.waiting_since)
 
 
 class ClusterPace:
@@ -38,8 +47,8 @@ class ClusterPace:
         self._spent_s = 0.0  # on parts, since the last sample
         self._has_completed = False
 
-    def completed(self, topology_id: str, checkpoint: Checkpoint, now: float) -> None:
-        if offered_s(checkpoint):
+    def completed(self, topology_id: str, offer_s: float, now: float) -> None:
+        if offer_s:
             self._active[topology_id] = now
             self._active.move_to_end(topology_id)
             self._has_completed = True
@@ -53,9 +62,8 @@ class ClusterPace:
             cost_s = median(self._costs_s)
             self._rate = min(self.rate_max, TIME_SHARE / cost_s) if cost_s > 0 else self.rate_max
 
-    def grant(self, checkpoint: Checkpoint, now: float) -> float:
-        """The shortest time from this checkpoint to the next one of its topology, or 0 for the usual interval."""
+    def grant(self, offer_s: float, now: float) -> float:
+        """The shortest time from a checkpoint with this offer to the next one, or 0 for the usual interval."""
         while self._active and next(iter(self._active.values())) < now - ACTIVE_S:
             self._active.popitem(last=False)
-        offer_s = offered_s(checkpoint)
         return max(offer_s, len(self._active) / self._rate) if offer_s else 0.0

@@ -30,8 +30,8 @@ def lines_per_report(topologies, workers, paused, has_state):
         for one in assignments:
             for placed in one.placements:
                 task = TaskCount(placed.executor.first, placed.executor.component, executed=number)
-                part = CheckpointPart(number, one.generation, (task.task,), ()) if has_state else None
-                fields = {"version": one.version, "paused": paused, "part": part}
+                part = CheckpointPart(number, one.generation, (task.task,), (), pace_s=0.1, waiting_since={"end": 1})
+                fields = {"version": one.version, "paused": paused, "part": part if has_state else None}
                 worker = beat(one.topology_id, 6700, 1, task, **fields)
                 known = {one.topology_id: (one.epoch, one.version)}
                 yield heartbeat(placed.slot.supervisor, worker, ports=(6700,), known=known)
@@ -61,7 +61,7 @@ def lines_per_report(topologies, workers, paused, has_state):
 @pytest.mark.parametrize(("paused", "has_state"), [(False, False), (True, False), (False, True)])
 def test_a_report_costs_the_same_in_a_large_cluster(paused, has_state):
     small = lines_per_report(1, 4, paused, has_state)
-    assert lines_per_report(1, 40, paused, has_state) < 1.1 * small
+    assert lines_per_report(1, 100, paused, has_state) < 1.1 * small
     assert lines_per_report(10, 4, paused, has_state) < 1.1 * small
 
 
