@@ -18,7 +18,7 @@ from kit.chaos import CALL_S, wait
 from kit.patience import PATIENCE
 from rainband.config.settings import Config
 from rainband.errors import RainbandError
-from rainband.messaging.keys import Keys
+from rainband.messaging.keys import Keys, cluster_keys
 from rainband.messaging.rpc import RpcClient
 from rainband.nimbus import storage
 from rainband.records.requests import GetCluster
@@ -146,7 +146,7 @@ class Nimbuses:
     def summary(self, *numbers: int, timeout_s: float = 0.4) -> ClusterSummary | None:
         """What the leader says when these are asked (default: all); None while there is none."""
         asked = [self.seeds[number] for number in numbers or range(len(self.ports))]
-        client = RpcClient(asked, timeout_s, self.keys)
+        client = RpcClient(asked, timeout_s, keys=self.keys or cluster_keys())
         try:
             answer = client.call(GetCluster())
         except RainbandError:
@@ -177,7 +177,7 @@ class Nimbuses:
 
 @contextlib.contextmanager
 def connected(seeds: list[str], timeout_s: float = CALL_S) -> Iterator[RpcClient]:
-    client = RpcClient(seeds, timeout_s)
+    client = RpcClient(seeds, timeout_s, keys=cluster_keys())
     try:
         yield client
     finally:

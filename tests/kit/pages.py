@@ -32,6 +32,7 @@ CONNECTORS = [page for page in GUIDE if page.parent.name == "connectors" and pag
 BLOCK = re.compile(r'^```(?P<language>\w*)(?: title="(?P<title>[^"]+)")?\n(?P<text>.*?)^```$', re.M | re.S)
 VARYING = re.compile(
     r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d|\d+\.\d+ ?m?s\b|pid \d+|127\.0\.0\.1:\d+|upload(ed)? /.*|id: [0-9a-f]{11}-\S+"
+    r"|#token=\S+"
 )
 # Only a busy machine prints these.
 PROGRESS = re.compile(
