@@ -14,6 +14,8 @@ from rainband.sinks import FileSink
 from rainband.sources import FileSpout
 from rainband.streams import StreamBuilder
 
+STATISTICS = {"orders": "count", "cents": ("cents", "sum")}
+
 
 @dataclass
 class Plain:
@@ -115,6 +117,14 @@ def list_times(orders):
     return [{"buyer": order.buyer, "second": order.second} for order in orders]
 
 
+def describe_largest(window):
+    return {"buyer": window.key, "start": window.start, "cents": window.value.cents}
+
+
+def list_seconds(pair):
+    return {"buyer": pair.key, "seconds": [order.second if order else None for order in (pair.left, pair.right)]}
+
+
 def topology(rows: str, out: str, follow: bool):
     builder = StreamBuilder("shop", {"topology.spout.wait.ms": 50})
     sources = {}
@@ -135,6 +145,9 @@ def topology(rows: str, out: str, follow: bool):
         "minutes": by_buyer.window(Tumbling(60), lateness_s=0).sum("cents", name="minutes"),
         "sliding": cents.window(Sliding(120, every_s=60), lateness_s=0).max(name="sliding"),
         "sessions": by_buyer.window(Sessions(gap_s=5), lateness_s=0).count(name="sessions"),
+        "several": by_buyer.window(Tumbling(60), lateness_s=0).agg(STATISTICS, name="several"),
+        "largest": by_buyer.window(Tumbling(60), lateness_s=0).max_by("cents", name="largest").map(describe_largest),
+        "pairs": by_buyer.outer_join(sources[Named].key_by("buyer"), (1, 4), lateness_s=0).map(list_seconds),
         "recent": by_buyer.window(Last(5, every=1)).sum("cents", name="recent"),
         "sorted_totals": by_buyer.map_with_state(add_cents, 0, lateness_s=30, name="sorted-totals"),
         "calls": orders.map(double_cents, name="calls"),
