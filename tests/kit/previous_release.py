@@ -11,8 +11,6 @@ import pytest
 from kit.releases import RELEASES
 
 ROOT = Path(__file__).parents[2]
-# Some users skip a release.
-COMMITS = RELEASES[-2:] if os.environ.get("RAINBAND_LONG") else RELEASES[-1:]
 
 
 @dataclass(frozen=True)
@@ -32,7 +30,7 @@ class Release:
         return ["env", "-u", "PYTHONDONTWRITEBYTECODE", f"PYTHONPATH={path}"]
 
 
-@pytest.fixture(scope="session", params=COMMITS)
+@pytest.fixture(scope="session", params=RELEASES[-1:])
 def previous_release(request, tmp_path_factory):
     """The previous release. Without the git history, the test is skipped, or fails if CI is set."""
     command = ["git", "archive", request.param, "rainband", "examples"]

@@ -6,6 +6,7 @@ import sys
 from pathlib import Path
 
 from kit.previous_release import ROOT
+from rainband.build import PREVIOUS_RELEASE, VERSION
 
 SCRIPT = Path(__file__).with_name("packed_jobs.py")
 URL = "http://127.0.0.1:1"  # nothing runs, so nothing connects
@@ -18,6 +19,10 @@ ARGUMENTS = {
     "trending_tags": [URL],
     "word_count": [__file__],
 }
+
+
+def test_the_previous_release_is_the_newest_frozen_one(previous_release):
+    assert previous_release.version == PREVIOUS_RELEASE != VERSION
 
 
 def test_the_examples_of_the_previous_release_load(previous_release, tmp_path):
