@@ -27,7 +27,6 @@ class TopOperator(WindowOperator):
     def __init__(self, bolt: Any) -> None:
         super().__init__(bolt)
         self.count: int = bolt.count
-        self.candidates_max = 0
 
     def layout(self) -> dict[str, str]:
         return {**super().layout(), KEEPS_CANDIDATES: ""}
@@ -35,13 +34,10 @@ class TopOperator(WindowOperator):
     def open(self, scope: Scope) -> None:
         super().open(scope)
         self.bolt.add_count = self.add_count
-        # The plan decides, because an earlier release would overlook the candidates.
-        if KEEPS_CANDIDATES in scope.context.plan.components[scope.context.component].layout:
-            self.candidates_max = self.count
 
     def add_count(self, key: Any, count: Any) -> None:
         candidates = self.kept.read()
-        if len(candidates) < self.candidates_max:
+        if len(candidates) < self.count:
             self.kept.table.check_value(key)
             self.kept.append((key, count))
             return

@@ -3,7 +3,6 @@
 import contextlib
 
 from rainband.checkpoints.file_chain import FileChain
-from rainband.checkpoints.formats import format_of
 from rainband.checkpoints.parts import part_records
 from rainband.checkpoints.snapshot import Snapshot
 from rainband.records.checkpoints import FORMAT, CheckpointPart
@@ -43,7 +42,7 @@ class SavedTable:
 
     def records(self, skipped=(), names=None):
         names = tuple(names or self.chain.files)
-        part = CheckpointPart(1, 0, (1,), names, format=format_of(self.snapshot, FORMAT), newest_from=len(names) - 1)
+        part = CheckpointPart(1, 0, (1,), names, format=FORMAT, newest_from=len(names) - 1)
         return list(part_records(part, self.files.__getitem__, skipped))
 
     def restored(self):

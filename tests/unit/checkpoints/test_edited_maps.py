@@ -15,7 +15,6 @@ from kit.saved_tables import SavedTable
 from rainband import LocalCluster, MapState, ReliableSpout, State, StatefulBolt, TopologyBuilder, Tuple
 from rainband.checkpoints import file_chain
 from rainband.checkpoints.pieces import DamagedFile
-from rainband.records.checkpoints import SAVES_MAP_EDITS
 from rainband.state import map_edits
 from rainband.state.collections import MapTable
 from rainband.state.drafts import Draft, MapDrafts
@@ -269,16 +268,11 @@ def test_maps_equal_dicts_through_kills_deploys_and_rescalings(cluster, seed):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("shared", [False, True])
-def test_format_7_needs_a_deploy_and_a_large_map_and_has_a_way_back(cluster, tmp_path, shared):
-    def save(count, topology):
+def test_large_maps_move_from_their_edits_to_the_disk(cluster, shared):
+    in_memory = build(Edit(MapState(shared=shared)), {}, shared)
+    on_disk = build(Edit(State({}, shared=True) if shared else MapState()), ON_DISK, shared)
+    for count, topology in (1, in_memory), (61, in_memory), (62, on_disk):
         running = cluster.submit(topology, replace=count > 1)
         Numbers.count = count
         cluster.advance(4)
         check_entries(running, shared)
-        return {part.format for part in running.savepoint(tmp_path / str(count)).parts}
-
-    current, earlier = [build(Edit(MapState(shared=shared)), {}, shared) for _ in range(2)]
-    del earlier.plan.components["edit"].layout[SAVES_MAP_EDITS]
-    assert save(1, current) == save(60, earlier) == {3}
-    assert save(61, current) == {7}
-    assert save(62, build(Edit(State({}, shared=True) if shared else MapState()), ON_DISK, shared)) == {5}

@@ -25,7 +25,6 @@ from rainband.checkpoints.files import MemoryStateFiles
 from rainband.checkpoints.pieced_lists import join_lists, only_complete
 from rainband.checkpoints.pieces import DamagedFile
 from rainband.client.verification import why_failing
-from rainband.records.checkpoints import IN_PIECES
 from rainband.state.disk.long_lists import SCANNED_PIECES, LongList, Pieced, Pieces
 from rainband.state.disk.stored import RowIds
 from rainband.state.keys import PIECES
@@ -244,34 +243,18 @@ def test_held_time_covers_the_last_30_seconds():
     assert [round(30 * held.share(now)) for now in (30, 33, 42, 100)] == [9, 9, 13, 30]
 
 
-def formats_of(running, path):
-    return {part.format for part in running.savepoint(path).parts}
-
-
 @pytest.mark.slow
-def test_only_a_full_budget_brings_the_new_format_and_a_deploy_without_it_leads_back(cluster, tmp_path):
+def test_only_a_full_budget_cuts_lists_and_a_deploy_without_it_joins_them(cluster, tmp_path):
     running = cluster.submit(job(Appends()))
     add(cluster, [(number % 4, f"{number}{TEXT}") for number in range(100)])
-    assert formats_of(running, tmp_path / "fits") == {3}
+    assert not running.savepoint(tmp_path / "fits").has_pieces
     add(cluster, [(number % 4, f"{number}{TEXT}") for number in range(1500)])
     add(cluster, [(1, "one more")])
-    assert formats_of(running, tmp_path / "full") == {6}
+    assert running.savepoint(tmp_path / "full").has_pieces
     running = cluster.submit(job(Appends(), config={}), replace=True)
     add(cluster, [])
-    assert formats_of(running, tmp_path / "memory") == {5}
+    assert not running.savepoint(tmp_path / "memory").has_pieces
     assert running.state("keep", 1) == {"items": [value for key, value in script if key == 1]}
-
-
-@pytest.mark.slow
-def test_a_plan_of_an_earlier_release_takes_its_lists_whole(cluster, tmp_path):
-    earlier = job(Appends())
-    del earlier.plan.components["keep"].layout[IN_PIECES]
-    with tiny_pieces():
-        for topology, format in (earlier, 3), (job(Appends()), 6), (earlier, 5):
-            running = cluster.submit(topology, replace=True)
-            add(cluster, [("ann", number) for number in range(50)])
-            assert formats_of(running, tmp_path / str(format)) == {format}
-            assert running.state("keep", "ann") == {"items": [value for _, value in script]}
 
 
 class Expires(Appends):

@@ -7,7 +7,6 @@ import pytest
 
 from kit import window_jobs as jobs
 from rainband import LocalCluster, Tumbling
-from rainband.records.checkpoints import KEEPS_CANDIDATES
 from rainband.streams import StreamBuilder, run_stream
 from rainband.streams.stateful import TopWindow
 
@@ -52,15 +51,10 @@ def topology(after):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("is_deployed", [True, False])
-def test_a_failed_ranking_is_replayed_whole(is_deployed, tmp_path):
+def test_a_failed_ranking_is_replayed_whole():
     with LocalCluster(virtual_clock=True, record=True, raise_errors=False) as cluster:
-        failing = topology(refuse)
-        if not is_deployed:
-            del failing.plan.components["top"].layout[KEEPS_CANDIDATES]
-        running = cluster.submit(failing)
+        cluster.submit(topology(refuse))
         cluster.advance(20)
-        assert {part.format for part in running.savepoint(tmp_path / "saved").parts} == {5 if is_deployed else 3}
         running = cluster.submit(topology(list), replace=True)
         cluster.advance(1)
         running.replay_dead_letters()

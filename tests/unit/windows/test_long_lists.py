@@ -9,7 +9,6 @@ from kit import window_jobs as jobs
 from kit.pieces import tiny_pieces
 from kit.placed import LONG
 from rainband import ListState, LocalCluster, Sessions, Sliding, State, StatefulBolt, Tumbling
-from rainband.records.checkpoints import SAVES_EDITS
 from rainband.streams import StreamBuilder
 
 KINDS = {"tumbling": Tumbling(20), "sliding": Sliding(30, 10), "sessions": Sessions(100)}
@@ -131,22 +130,3 @@ def test_long_lists_match_a_model_through_failures_kills_and_deploys(cluster, se
     for name, results in expected_results(rows).items():
         found = [result for key in set(jobs.KEYS) for result in running.state(f"{name}-results", key)["found"]]
         assert sorted(found, key=repr) == sorted(results, key=repr), name
-
-
-@pytest.mark.slow
-def test_only_a_deployed_topology_with_a_long_list_writes_the_new_format(cluster, tmp_path):
-    def saved_format(count, config=None, is_deployed=True):
-        builder = StreamBuilder("history", config)
-        builder.source(jobs.Rows([("ann", 0, 1)] * count, False), name="rows")
-        builder.set_bolt("history", History()).fields_grouping("rows", ["key"])
-        built = builder.create_topology()
-        if not is_deployed:
-            del built.plan.components["history"].layout[SAVES_EDITS]
-        running = cluster.submit(built, replace=count > 5)
-        cluster.advance(2)
-        return {part.format for part in running.savepoint(tmp_path / str(count)).parts}
-
-    assert saved_format(5) == {3}
-    assert saved_format(50, is_deployed=False) == {3}
-    assert saved_format(51, ON_DISK) == {3}
-    assert saved_format(52) == {5}

@@ -10,7 +10,6 @@ from kit import window_jobs as jobs
 from kit.pieces import tiny_pieces
 from kit.placed import LONG
 from rainband import InvalidTopology, Last, LocalCluster, Refused, Sessions, Sliding, Tumbling, complete_topology
-from rainband.records.checkpoints import STORED_ONCE
 from rainband.streams import StreamBuilder, run_stream
 
 SLIDING = Sliding(3, 1)
@@ -84,24 +83,6 @@ def totals(running):
 
 
 ROWS = [("ann", 0, 1), ("ann", 1, 2), ("ann", 1, 4)]
-
-
-@pytest.mark.slow
-def test_only_a_topology_that_has_shared_rows_writes_the_new_format(cluster, tmp_path):
-    def saved_format(running):
-        cluster.advance(1)
-        return {part.format for part in running.savepoint(tmp_path / str(cluster.now)).parts}
-
-    def of_an_earlier_release(topology):
-        del topology.plan.components["sums"].layout[STORED_ONCE]
-        return topology
-
-    assert saved_format(cluster.submit(of_an_earlier_release(summed(ROWS[:1])))) == {3}
-    assert saved_format(cluster.submit(summed(ROWS[:2]), replace=True)) == {4}
-    assert saved_format(cluster.submit(of_an_earlier_release(summed(ROWS[:2])), replace=True)) == {4}
-    running = cluster.submit(of_an_earlier_release(summed(ROWS, True)), replace=True)
-    running.wait_drained(30)
-    assert totals(running) == [1, 7, 7, 6]
 
 
 @pytest.mark.slow
