@@ -63,9 +63,9 @@ def fuzz_rows(inputs: int, seed: int) -> None:
             accepted += 1
             assert repr(found) == repr(packing.unpack_rows(data, count, width, recent)), data
             ours, theirs = bytearray(), bytearray()
-            limits = random.choice((random.randrange(64), packing.ROW_BYTES_MAX)), random.random() < 0.9
-            end = twins.pack_row(ours, 0, found[0], *limits)
-            assert end == packing.pack_row(theirs, 0, found[0], *limits), data
+            bytes_max = random.choice((random.randrange(64), packing.ROW_BYTES_MAX))
+            end = twins.pack_row(ours, 0, found[0], bytes_max)
+            assert end == packing.pack_row(theirs, 0, found[0], bytes_max), data
             assert twins.has_plain_types(found[0]), data
             assert end < 0 or ours[:end] == theirs, data
     print(f"{inputs:,} inputs, {accepted:,} of them accepted, no fault")

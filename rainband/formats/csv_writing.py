@@ -13,7 +13,8 @@ import msgspec
 
 from rainband.formats.json_writing import json_column, text_of
 from rainband.formats.kinds import Csv
-from rainband.formats.plain import Columns, plain, types_of
+from rainband.formats.plain import Columns, plain
+from rainband.messaging.columns import types_of
 
 FORMULA = re.compile(r"(?!-\d+([.,]\d+)?\Z)(\s*[-=+@]|[\t\r])")  # a negative number is none
 # With every usual delimiter, because readers guess which one a file has.

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections import defaultdict, deque
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -170,11 +169,9 @@ class WorkerTrends:
 def counts_of(beat: WorkerHeartbeat) -> dict[str, Counts]:
     """The sums over the tasks of each component."""
     found: dict[str, Counts] = {}
-    includes_letters = counts_letters_as_emitted(beat.release)
     for task in beat.tasks:
         counts = found.setdefault(task.component, Counts())
-        emitted = task.emitted - task.dead_letters if includes_letters else task.emitted
-        counts.emitted += emitted
+        counts.emitted += task.emitted
         counts.executed += task.executed
         counts.acked += task.acked
         counts.failed += task.failed
@@ -186,15 +183,10 @@ def counts_of(beat: WorkerHeartbeat) -> dict[str, Counts]:
         counts.letters_replayed += task.letters_replayed
         counts.gaps += to_row_count(task.counters.get("gaps", 0))  # see `SourceContext.report_gap`
         counts.backlog += task.queued + to_row_count(task.gauges.get(LAG, 0.0))
-        counts.worked_off += emitted + task.dead_letters if LAG in task.gauges else task.executed
+        counts.worked_off += task.emitted + task.dead_letters if LAG in task.gauges else task.executed
         counts.tasks += 1
         counts.blocked_s += task.blocked_s
     return found
-
-
-def counts_letters_as_emitted(release: str) -> bool:
-    """Whether a worker's `emitted` includes its dead letters. A local worker reports no release."""
-    return bool(release) and tuple(map(int, re.findall(r"\d+", release))) < (0, 17)
 
 
 def trends_of(workers: Iterable[WorkerTrends]) -> dict[str, Trend]:

@@ -13,8 +13,8 @@ from typing import Any, get_args
 
 from rainband import Tuple, UsageError
 from rainband.formats import Fields
-from rainband.formats.plain import Columns, columns_of, missing_as_none, types_of
-from rainband.messaging.columns import columns_of_dicts
+from rainband.formats.plain import Columns, columns_of, missing_as_none
+from rainband.messaging.columns import columns_of_dicts, types_of
 from rainband.streams.elements import attributes_of, fields_of, record_of
 
 LIBRARIES = {"pd": "pandas", "pl": "polars", "pa": "pyarrow", "np": "numpy"}

@@ -209,7 +209,7 @@ def test_the_documented_program_sees_what_monitor_shows(
     (shown,) = up.run("monitor", "watched", "--timeout", "0")
     with Client(up.about["nimbus"]) as client:
         known = client.topology("watched").statistics()
-    assert set(shown) == {*known.__struct_fields__, "crashing"}
+    assert set(shown) == set(known.__struct_fields__)
     assert (shown["failed"], shown["lost"]) == (0, 0), "also what is 0"
     for name in known.components:
         assert f"{name} task " in printed

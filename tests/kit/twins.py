@@ -16,7 +16,7 @@ from rainband.worker.flow import cells
 VALUE, NUMBER, REAL, TRUTH = ctypes.py_object, ctypes.c_int64, ctypes.c_double, ctypes.c_bool
 PACKING = {
     "has_plain_types": (TRUTH, VALUE),
-    "pack_row": (NUMBER, VALUE, NUMBER, VALUE, NUMBER, TRUTH),
+    "pack_row": (NUMBER, VALUE, NUMBER, VALUE, NUMBER),
     "unpack_rows": (VALUE, VALUE, NUMBER, NUMBER, VALUE),
     "put_number": (NUMBER, VALUE, NUMBER, NUMBER, NUMBER),
     "number_at": (NUMBER, VALUE, NUMBER, NUMBER),

@@ -13,8 +13,8 @@ from rainband.cli.text.output import one_line
 from rainband.metrics.bad_rows import lateness_advice
 from rainband.metrics.causes import by_cause, cause_in
 from rainband.metrics.diagnosis import describe_held_rows
-from rainband.metrics.health import rows
 from rainband.metrics.open_results import describe_open_results
+from rainband.metrics.proofs import rows
 from rainband.metrics.retry_advice import after_error, choose_check, for_dead_letters
 from rainband.metrics.row_safety import describe_waiting
 from rainband.records.heartbeats import CLEANUP_CUT_OFF

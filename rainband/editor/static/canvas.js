@@ -109,7 +109,7 @@ export class Canvas {
     const { name, kind } = step;
     const preview = page.draft.previews.get(name);
     const now = page.deploy.now;
-    const running = now && (page.running.step(name) ?? withoutOutline(now, step));
+    const running = now && page.running.step(name);
     const live = running && flowOf(now, running, page.running.found?.steps ?? []);
     const differs = page.running.difference(step);
     const title = page.formOf(step)?.title ?? "Table";
@@ -181,10 +181,6 @@ export class Canvas {
 
 /** Whether a step only waits for the user to go on. */
 export const isOpen = (preview) => preview?.is_unfinished || preview?.needs_rows;
-
-/** Of a flow that an earlier release has deployed, only the components of its tables are known. */
-const withoutOutline = (now, { kind, component }) =>
-  !Object.keys(now.labels).length && Object.hasOwn(now.components, component) && { kind, components: [component], counted_at: component, shared_with: [] };
 
 /** From the right side of the first place to the left side of the last, and straight through those between. */
 function pathOf(way) {

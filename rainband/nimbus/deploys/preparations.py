@@ -21,7 +21,7 @@ from rainband.records.placement import Assignment
 from rainband.records.spares import SPARES, SpareOrder, StartSpares
 
 ABANDONED_S = 10.0  # without a request of the client, outside the pause
-UNANSWERED_S = 5.0  # a supervisor of an earlier release ignores the order
+UNANSWERED_S = 5.0  # a supervisor that has not answered by then is not awaited
 SLOW_IMPORT_S = 3.0
 
 

@@ -39,7 +39,7 @@ def broken_links(known: KnownTopology, now: float) -> Iterator[Finding]:
 
 
 def shared_addresses(known: KnownTopology, registry: SupervisorRegistry) -> Iterator[Finding]:
-    """Two supervisors with one address, if the topology lacks a slot for that, or an older Nimbus gave it both."""
+    """Two supervisors with one address, if the topology has a slot on both, or lacks a slot for that reason."""
     slots = set(known.entry.slots)
     if known.missing:
         slots.update(*[pool.slots for pool in registry.pools()])

@@ -6,8 +6,7 @@
       with state on disk              is a cache, which each worker has once
       without state                   goes with each task of its bolts, like a model that loads at the first row
 
-A worker of a release before 0.17.0 reports only its size, so all of that counts as gained. A supervisor of such a
-release does not report its limit.
+A worker whose tasks have not opened reports only its size, so all of that counts as gained.
 """
 
 from __future__ import annotations

@@ -9,7 +9,8 @@ from datetime import date, datetime
 from decimal import Decimal
 from typing import Any
 
-from rainband.formats.plain import PLAIN, plain, types_of
+from rainband.formats.plain import PLAIN, plain
+from rainband.messaging.columns import types_of
 from rainband.sinks.refusals import VALUE_ERRORS
 from rainband.sinks.sql.changes import Change
 from rainband.sinks.sql.columns import Column, Kind

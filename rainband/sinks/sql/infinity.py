@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import date, datetime
 
-from rainband.formats.plain import types_of
 from rainband.formats.script_types import INFINITY_CHANGED
+from rainband.messaging.columns import types_of
 from rainband.sinks.sql.changes import Change
 from rainband.sinks.sql.database import Table
 

@@ -8,9 +8,10 @@ from typing import Any
 import pytest
 
 from kit.clusters import word_count
-from rainband.client.running import Running, crash_loop, describe_progress, status_text
+from rainband.client.running import Running, describe_progress, status_text
 from rainband.clock import VirtualClock
 from rainband.errors import ClusterUnavailable, NotReached, RainbandError, TopologyNotFound, UsageError
+from rainband.metrics.health import crash_loop
 from rainband.records.heartbeats import ErrorRecord, WorkerHeartbeat, WorkerState
 from rainband.records.placement import TopologyStatus
 from rainband.records.questions import Answers, GetAnswers, StacksText, WorkerAnswer

@@ -43,17 +43,16 @@ def test_the_lag_of_a_spout_is_measured_against_its_rows_and_not_its_calls(lag_p
 
 
 @pytest.mark.parametrize(
-    ("release", "counts"),
+    "counts",
     [
-        pytest.param("0.17.0", {"emitted": 60}, id="unreadable, before a checkpoint"),
-        pytest.param("0.17.0", {"emitted": 60, "acked": 60}, id="unreadable"),
-        pytest.param("0.16.0", {"emitted": 100}, id="older worker"),
-        pytest.param("0.17.0", {"emitted": 180, "acked": 60, "failed": 120, "replayed": 80}, id="failed in a bolt"),
+        pytest.param({"emitted": 60}, id="unreadable, before a checkpoint"),
+        pytest.param({"emitted": 60, "acked": 60}, id="unreadable"),
+        pytest.param({"emitted": 180, "acked": 60, "failed": 120, "replayed": 80}, id="failed in a bolt"),
     ],
 )
-def test_each_dead_letter_of_a_spout_is_one_of_its_rows(release, counts):
+def test_each_dead_letter_of_a_spout_is_one_of_its_rows(counts):
     def beat(second, **counts):
-        return SimpleNamespace(uptime_s=second, release=release, tasks=[TaskCount(1, "orders", **counts)])
+        return SimpleNamespace(uptime_s=second, tasks=[TaskCount(1, "orders", **counts)])
 
     trends = WorkerTrends(beat(0))
     trends.hear(beat(1, dead_letters=40, **counts))

@@ -15,7 +15,7 @@ from kit.odd_values import draw_column
 from rainband import run_bolt
 from rainband.formats import Csv, Json, Parquet, json_value, json_writing
 from rainband.formats.csv_writing import CsvWriter
-from rainband.formats.plain import types_of
+from rainband.messaging.columns import types_of
 from rainband.sinks import FileSink, SqlSink
 from rainband.sinks.sql.columns import Column
 from rainband.sinks.sql.mariadb import MariaTable

@@ -208,8 +208,6 @@ def test_a_crash_loop_shows_in_list_and_monitor(
     out = capsys.readouterr().out
     assert "flow  ACTIVE CRASHING  5.0s    0/1" in out
     assert "flow keeps crashing: bolt task 2: ValueError: no such file; see: rainband errors flow -v\n" in out
-    assert run(["list", "--json"]) == 0
-    assert json.loads(capsys.readouterr().out)["topologies"][0]["crashing"].startswith("bolt task 2")
     assert run(["monitor", "flow", "--timeout", "0"]) == 0
     first, reason, second, *_ = capsys.readouterr().out.splitlines()
     assert first == "flow ACTIVE CRASHING, 0 of 1 workers, up 0.0s: failing"
