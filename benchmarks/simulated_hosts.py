@@ -15,6 +15,7 @@ import msgspec
 import zmq
 
 from benchmarks.results import WrongCount
+from rainband.messaging.keys import cluster_keys
 from rainband.messaging.sockets import endpoint, split_address
 from rainband.records.checkpoints import FORMAT, CheckpointPart, PassPart
 from rainband.records.heartbeats import (
@@ -94,6 +95,7 @@ class Supervisor:
         self.offered_s = offered_s
         self.socket = context.socket(zmq.DEALER)
         self.socket.linger = 0
+        cluster_keys().introduce(self.socket)
         self.socket.connect(endpoint(*split_address(address)))
         self.workers: dict[int, Worker] = {}  # by port
         self.beat_at = self.waits_until = 0.0

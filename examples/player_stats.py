@@ -2,7 +2,7 @@
 
     rainband up
     rainband submit examples/player_stats.py
-    curl localhost:6680/api/topologies/players/state -H 'content-type: application/json' \\
+    curl localhost:6680/api/topologies/players/state --oauth2-bearer TOKEN -H 'content-type: application/json' \\
         -d '{"component": "stats", "keys": [["player-7"]]}'
     rainband state players stats --all
 """

@@ -15,6 +15,7 @@ from servers import free_port
 
 from kit.chaos import wait
 from rainband import Client, RainbandError
+from rainband.messaging.keys import Keys, ensure_local_key
 from rainband.records.statistics import ClusterSummary
 
 HOSTS = ("host-1", "host-2", "host-3")
@@ -30,6 +31,7 @@ class Cluster:
         self.folder = folder
         self.seeds = {name: f"127.0.0.1:{free_port()}" for name in ("nimbus-1", "nimbus-2")}
         self.environment = {**os.environ, "HOME": str(folder), "RAINBAND_NIMBUS_SEEDS": ",".join(self.seeds.values())}
+        self._keys = Keys.load(ensure_local_key(folder / ".rainband" / "keys"))
         self.daemons: dict[str, subprocess.Popen[bytes]] = {}
         self._workers: dict[str, set[psutil.Process]] = {name: set() for name in HOSTS}
         self._settings = {
@@ -67,7 +69,7 @@ class Cluster:
         return False
 
     def _summary(self) -> ClusterSummary:
-        with Client(*self.seeds.values()) as client:
+        with Client(*self.seeds.values(), keys=self._keys) as client:
             return client.cluster()
 
     def leader(self) -> str:

@@ -47,7 +47,7 @@ class ControlServer:
         self._peers: dict[int, bytes] = {}
         self._context = new_context()
         self._router = make_socket(
-            self._context, zmq.ROUTER, None, server=True, high_water=MESSAGES_QUEUED_MAX, bytes_max=MESSAGE_BYTES_MAX
+            self._context, zmq.ROUTER, server=True, high_water=MESSAGES_QUEUED_MAX, bytes_max=MESSAGE_BYTES_MAX
         )
         self._router.setsockopt(zmq.ROUTER_MANDATORY, 1)
         try:
@@ -128,7 +128,7 @@ class ControlLink:
         self._head = _PORT.pack(port) + token.encode()
         self._context = new_context()
         self.socket = make_socket(
-            self._context, zmq.DEALER, None, server=False, high_water=MESSAGES_QUEUED_MAX, bytes_max=MESSAGE_BYTES_MAX
+            self._context, zmq.DEALER, server=False, high_water=MESSAGES_QUEUED_MAX, bytes_max=MESSAGE_BYTES_MAX
         )
         try:
             self.socket.connect(where)

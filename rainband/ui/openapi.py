@@ -85,10 +85,11 @@ def _operation(endpoint: Endpoint) -> dict[str, Any]:
     wanted = types[endpoint.given.__name__]
     named = re.findall(r"{(\w+)}", endpoint.path)
     parameters = [{"name": name, "in": "path", "required": True, "schema": {"type": "string"}} for name in named]
+    with_token = {"token": [role.value for role in Role if role.includes(endpoint.role)]}
     found: dict[str, Any] = {
         "summary": endpoint.summary,
         "operationId": "_".join([endpoint.method.lower(), *re.findall(r"\w+", endpoint.path)]),
-        "security": [{}, {"token": [role.value for role in Role if role.includes(endpoint.role)]}],
+        "security": [with_token] if endpoint.path.startswith("/api") else [{}, with_token],
         "x-role": endpoint.role.value,
     }
     if endpoint.method == "GET":

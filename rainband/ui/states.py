@@ -106,7 +106,7 @@ class StateRoute:
         try:
             own = self._idle.pop()
         except IndexError:
-            own = RpcClient(shared.seeds, shared.timeout_s, shared.keys)
+            own = RpcClient(shared.seeds, shared.timeout_s, keys=shared.keys)
         try:
             yield own
         finally:

@@ -219,7 +219,7 @@ def summer_in(plan):
 def run(directory, seed, steps, damaged_share=0.5, spares=None):
     with (
         Arena(directory, supervisors=2, slots=3, settings=QUICK) as arena,
-        contextlib.closing(RpcClient(arena.address)) as rpc,
+        contextlib.closing(RpcClient(arena.address, keys=arena.keys)) as rpc,
     ):
         return Series(arena, rpc, seed, damaged_share, spares).play(steps)
 

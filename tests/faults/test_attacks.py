@@ -32,7 +32,7 @@ from kit.timings import record_time
 from rainband.client.client import Client
 from rainband.errors import NotAllowed, RainbandError, Refused
 from rainband.messaging import frames
-from rainband.messaging.keys import Keys
+from rainband.messaging.keys import Keys, cluster_keys
 from rainband.messaging.topology_numbers import topology_number
 from rainband.records.heartbeats import HeartbeatReply
 from rainband.records.requests import Done, Download, GetTopology, Kill, Rebalance, Request, Submit, Upload
@@ -72,13 +72,17 @@ def unharmed(case: Case) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def talker(address: str, kind: int = zmq.DEALER, *, deliver: bool = False) -> Iterator[zmq.Socket[bytes]]:
-    """A socket of somebody who knows ZeroMQ. With `deliver` it closes only when everything has left."""
+def talker(
+    address: str, kind: int = zmq.DEALER, *, deliver: bool = False, has_key: bool = True
+) -> Iterator[zmq.Socket[bytes]]:
+    """A socket of somebody who has the cluster's key. With `deliver` it closes only when everything has left."""
     context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
     try:
         with context.socket(kind) as made:
             made.sndtimeo = int(CALL_S * 1000)
             made.linger = made.sndtimeo if deliver else 0
+            if has_key:
+                (cluster_keys().for_links() if kind == zmq.PUSH else cluster_keys()).introduce(made)
             made.connect(f"tcp://{address}")
             yield made
     finally:
@@ -244,7 +248,7 @@ def test_a05_pickles_are_opened_nowhere(case: Case, tmp_path: Path) -> None:
             (case.arena.address, zmq.DEALER), (control.removeprefix("tcp://"), zmq.DEALER),
             *((f"127.0.0.1:{port}", zmq.PUSH) for port in data_ports(case)),
         ):  # fmt: skip
-            with talker(address, kind) as rude:
+            with talker(address, kind, has_key=address not in control) as rude:
                 for parts in ([trap], [bytes(8), trap], [b"\x01" + bytes(7), trap], [token.encode(), trap], [trap] * 3):
                     rude.send_multipart(parts)
                 case.wait_flowing(20)

@@ -355,6 +355,7 @@ def test_f56_request_of_another_version(case: Case) -> None:
     with context.socket(zmq.DEALER) as newer:
         newer.linger = 0
         newer.rcvtimeo = int(CALL_S * 1000)
+        case.arena.keys.introduce(newer)
         newer.connect(f"tcp://{case.arena.address}")
         newer.send_multipart([(7).to_bytes(8, "little"), b"\x81\xa4type\xabtime_travel"])
         number, answer = newer.recv_multipart()

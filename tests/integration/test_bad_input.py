@@ -12,6 +12,7 @@ import pytest
 
 from rainband.cli.main import run
 from rainband.config.settings import Config
+from rainband.messaging.keys import cluster_keys
 from rainband.messaging.rpc import RpcClient
 from rainband.nimbus.service import NimbusService
 from rainband.records.heartbeats import SupervisorHeartbeat
@@ -304,7 +305,7 @@ def test_other_python_on_the_workers(good: str, tmp_path: Path, capsys: Capture)
     thread = threading.Thread(target=service.serve)
     thread.start()
     try:
-        with contextlib.closing(RpcClient([service.address])) as old:
+        with contextlib.closing(RpcClient([service.address], keys=cluster_keys())) as old:
             old.call(SupervisorHeartbeat("old", "127.0.0.1", 1, (6700,), python="3.9.1", packages={}))
         line = complaint(["submit", good, "--nimbus", service.address], 3, capsys)
         assert "3.9" in line

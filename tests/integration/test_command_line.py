@@ -18,6 +18,7 @@ import pytest
 
 from kit.patience import PATIENCE
 from rainband import Client, Running
+from rainband.messaging.keys import cluster_keys
 from rainband.messaging.rpc import RpcClient
 
 COMMAND = [sys.executable, *(["-P"] if sys.flags.safe_path else []), "-m", "rainband"]
@@ -236,7 +237,7 @@ def test_a_daemon_that_is_killed_is_started_again(up: Up, target: str) -> None:
 
     kill("nimbus")
     kill("supervisor-2")
-    with contextlib.closing(RpcClient(up.about["nimbus"])) as control:
+    with contextlib.closing(RpcClient(up.about["nimbus"], keys=cluster_keys())) as control:
         Running("goes-on", control).wait_running(120)  # a submit waits only three seconds for a Nimbus that starts
     up.run("submit", target, "--name", "another", "--", "x", "0")
     assert all(worker.is_running() for worker in workers)

@@ -25,7 +25,7 @@ LEND_DURING_REFUSAL = """((token) => {
   const send = fetch;
   window.fetch = async (...request) => {
     const answer = await send(...request);
-    if (answer.status !== 403) return answer;
+    if (answer.status !== 401) return answer;
     new BroadcastChannel("token").postMessage({ token, at: Date.now() });
     await new Promise((done) => addEventListener("token", done));
     return answer;
@@ -365,7 +365,7 @@ def test_pasted_integers_keep_all_their_digits(user, served):
 def test_without_the_token_the_page_asks_for_it(user, served):
     forget_token(user, served)
     user.browser.open(f"{served.address}/#/flows")
-    user.browser.until_text("Flows need a token with the deploy role")
+    user.browser.until_text("A token is needed")
     user.enter("token", served.token)
     user.click("Use it")
     user.browser.until_text("Start with an empty canvas")
@@ -379,7 +379,7 @@ def test_a_token_that_another_tab_lends_during_a_refused_request_is_used(user, s
     browser.run(f"{LEND_DURING_REFUSAL}({json.dumps(served.token)})")
     browser.run(f"location.hash = '#/{path}'")
     browser.until_text(text)
-    assert "need a token" not in browser.text()
+    assert "token is needed" not in browser.text()
 
 
 def test_a_mistake_in_the_text_marks_its_step_line_and_column_on_any_screen(user, served):

@@ -71,7 +71,8 @@ def test_without_the_token_or_from_another_site_nothing_runs_and_nothing_is_writ
     strangers = [{"authorization": f"Bearer {token}"} for token in tokens]
     strangers += [{"origin": "http://other.example"}, {"sec-fetch-site": "cross-site"}]
     for route, body in BODIES.items():
-        assert {served.post(f"/api/flows/{route}", body, **headers)[0] for headers in strangers} == {403}
+        statuses = [served.post(f"/api/flows/{route}", body, **headers)[0] for headers in strangers]
+        assert statuses == [401, 401, 403, 403, 403, 403]
         assert served.post(f"/api/flows/{route}", body, **{"content-type": "text/plain"})[0] == 400
     assert [file.name for file in folder.iterdir()] == ["marks.py"]
     assert served.post("/api/flows/preview", BODIES["preview"])[0] == 200

@@ -300,7 +300,8 @@ def by_rest(job, cluster):
     address = submit(job, cluster)[1]
     with PageServer(cluster(), Config({"ui.port": 0}), job.folder / "page") as page, Client(address) as client:
         url = f"{page.address}/api/topologies/{job.name}/kill"
-        OPENER.open(urllib.request.Request(url, b"{}", {"Content-Type": "application/json"}), timeout=60).close()
+        headers = {"Content-Type": "application/json", "Authorization": f"Bearer {page.token}"}
+        OPENER.open(urllib.request.Request(url, b"{}", headers), timeout=60).close()
         wait_for(lambda: job.name not in [summary.name for summary in client.topologies()], "end of the kill")
     return 0, read_nimbus_log(job, cluster)
 

@@ -98,11 +98,12 @@ class FrontEnds:
     def __init__(self, cluster, server, browser, capsys):
         self.cluster = cluster
         self.address = server.address
+        self.headers = {"Authorization": f"Bearer {server.token}"}
         self.browser = browser
         self.capsys = capsys
 
     def get(self, path):
-        with urllib.request.urlopen(f"{self.address}/{path}") as response:
+        with urllib.request.urlopen(urllib.request.Request(f"{self.address}/{path}", headers=self.headers)) as response:
             return response.read().decode()
 
     def command(self, *arguments):
@@ -194,6 +195,7 @@ def front_ends(tmp_path, capsys):
         PageServer(cluster, Config({"ui.port": 0}), tmp_path) as server,
         Browser(program) as browser,
     ):
+        browser.log_in(server.link)
         yield FrontEnds(cluster, server, browser, capsys)
         assert browser.console == []
 

@@ -53,14 +53,14 @@ SCHEMA = schemathesis.openapi.from_dict(DOCUMENT, config=REQUESTS)
 
 # Without a parameter, pytest 9.2 gives all operations one id, and xdist runs only the first.
 @pytest.fixture(scope="module", params=["sales"])
-def address(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+def page(tmp_path_factory: pytest.TempPathFactory) -> Iterator[PageServer]:
     with (
         LocalCluster(processes=True, supervisors=1, slots=4) as cluster,
         PageServer(cluster, Config({"ui.port": 0}), tmp_path_factory.mktemp("state")) as server,
     ):
         running = cluster.submit(sales.topology(workers=1, silent_s=0))
         running.wait_until(lambda now: now.acked > 100, timeout_s=60)
-        yield server.address
+        yield server
 
 
 def refusals_are_one_line(_: schemathesis.CheckContext, response: schemathesis.Response, __: Case) -> None:
@@ -70,5 +70,6 @@ def refusals_are_one_line(_: schemathesis.CheckContext, response: schemathesis.R
 
 
 @SCHEMA.parametrize()
-def test_each_answer_is_documented(case: Case, address: str) -> None:
-    case.call_and_validate(base_url=address, additional_checks=[refusals_are_one_line])
+def test_each_answer_is_documented(case: Case, page: PageServer) -> None:
+    headers = {"Authorization": f"Bearer {page.token}"}
+    case.call_and_validate(base_url=page.address, headers=headers, additional_checks=[refusals_are_one_line])

@@ -9,6 +9,7 @@ from contextlib import ExitStack, closing, contextmanager
 import pytest
 
 from kit.chaos import wait
+from kit.keys import LOCAL_KEYS
 from rainband.errors import ClusterUnavailable
 from rainband.messaging import outgoing, resolver, rpc
 from rainband.messaging.network import ZmqNetwork
@@ -65,7 +66,7 @@ def serve(host="127.0.0.1", port=0):
             for peer, number, _ in server.poll(30):
                 server.reply(peer, number, Done(host))
 
-    with closing(RpcServer(host, port)) as server:
+    with closing(RpcServer(host, port, LOCAL_KEYS)) as server:
         thread = threading.Thread(target=answer)
         thread.start()
         try:
@@ -88,7 +89,7 @@ def test_a_lookup_that_hangs_delays_no_other_seed(dns):
     dns.names["nimbus"] = ["127.0.0.1"]
     with ExitStack() as stack:
         port = stack.enter_context(serve())
-        with closing(RpcClient([f"slow:{port}", f"nimbus:{port}"], 30)) as client:
+        with closing(RpcClient([f"slow:{port}", f"nimbus:{port}"], 30, keys=LOCAL_KEYS)) as client:
             assert client.call(GetCluster()) == Done("127.0.0.1")
             stack.close()
             wait(lambda: not client._list_connected(list(client.seeds)))
@@ -102,7 +103,7 @@ def test_a_lookup_that_hangs_delays_no_other_seed(dns):
 def test_a_first_lookup_may_outlast_the_timeout(dns, monkeypatch):
     monkeypatch.setattr(rpc, "REFUSED_S", 0.01)
     dns.names["slow"] = ["127.0.0.1"]
-    with serve() as port, closing(RpcClient(f"slow:{port}", 0.1)) as client:
+    with serve() as port, closing(RpcClient(f"slow:{port}", 0.1, keys=LOCAL_KEYS)) as client:
         threading.Timer(0.3, dns.released.set).start()
         assert client.call(GetCluster(), 30) == Done("127.0.0.1")
 
@@ -110,7 +111,10 @@ def test_a_first_lookup_may_outlast_the_timeout(dns, monkeypatch):
 def test_dead_names_take_few_threads_and_none_from_the_others(dns, monkeypatch):
     monkeypatch.setattr(resolver, "SLOW_S", 0.0)
     dead = [f"slow-{number}:9" for number in range(40)]
-    with closing(ZmqNetwork("127.0.0.1", 0)) as sender, closing(ZmqNetwork("127.0.0.1", 0)) as receiver:
+    with (
+        closing(ZmqNetwork("127.0.0.1", 0, LOCAL_KEYS)) as sender,
+        closing(ZmqNetwork("127.0.0.1", 0, LOCAL_KEYS)) as receiver,
+    ):
 
         def send_to_dead_names(lookups):
             assert not any(sender.send(address, b"lost") for address in dead)
@@ -133,7 +137,7 @@ def test_a_client_follows_a_name_that_moves(dns, monkeypatch):
     dns.names["nimbus"] = ["127.0.0.3", "127.0.0.1"]
     with ExitStack() as first:
         port = first.enter_context(serve())
-        with serve("127.0.0.2", port), closing(RpcClient(f"nimbus:{port}", 30)) as client:
+        with serve("127.0.0.2", port), closing(RpcClient(f"nimbus:{port}", 30, keys=LOCAL_KEYS)) as client:
             assert client.call(GetCluster()) == Done("127.0.0.1")
             first.close()
             dns.names["nimbus"] = ["127.0.0.2"]
@@ -150,7 +154,7 @@ def test_a_call_waits_for_the_slow_lookup_of_a_name_that_has_moved(dns, monkeypa
     dns.released.set()
     with ExitStack() as first:
         port = first.enter_context(serve())
-        with serve("127.0.0.2", port), closing(RpcClient(f"slow:{port}", 30)) as client:
+        with serve("127.0.0.2", port), closing(RpcClient(f"slow:{port}", 30, keys=LOCAL_KEYS)) as client:
             assert client.call(GetCluster()) == Done("127.0.0.1")
             wait(lambda: not list_lookup_threads())
             dns.released.clear()
@@ -166,7 +170,7 @@ def test_a_restarted_nimbus_is_reached_while_the_name_servers_are_down(dns):
     dns.names["nimbus"] = ["127.0.0.1"]
     with ExitStack() as first:
         port = first.enter_context(serve())
-        with closing(RpcClient(f"nimbus:{port}", 30)) as client:
+        with closing(RpcClient(f"nimbus:{port}", 30, keys=LOCAL_KEYS)) as client:
             client.call(GetCluster())
             dns.is_down = True
             first.close()
@@ -179,7 +183,7 @@ def test_a_restarted_nimbus_is_reached_while_the_name_servers_are_down(dns):
 @pytest.mark.parametrize("host", ["127.0.0.1", "nimbus"])
 def test_a_client_works_in_a_forked_child_and_in_its_parent(dns, host):
     dns.names["nimbus"] = ["127.0.0.1"]
-    with serve() as port, closing(RpcClient(f"{host}:{port}", 30)) as client:
+    with serve() as port, closing(RpcClient(f"{host}:{port}", 30, keys=LOCAL_KEYS)) as client:
         client.call(GetCluster())
         holder = threading.Thread(target=client.events, args=(0.2,))  # the fork copies the lock while it is held
         holder.start()

@@ -15,6 +15,7 @@ import pytest
 import zmq
 from servers import free_port
 
+from kit.keys import LOCAL_KEYS
 from kit.patience import ended_by
 from rainband.errors import NotAllowed, Refused, UsageError
 from rainband.messaging import frames
@@ -22,6 +23,7 @@ from rainband.messaging.frames import DATA
 from rainband.messaging.keys import Keys
 from rainband.messaging.links import FencedByPeer, Links, PeerLost, PeerReplaced
 from rainband.messaging.network import UNWANTED_LOOKS, ZmqNetwork
+from rainband.messaging.sockets import ENCRYPTION_BYTES
 
 TOPOLOGY = 5
 
@@ -29,7 +31,7 @@ TOPOLOGY = 5
 class Worker:
     """A network and links, stepped by the test. `address` is what it says of itself: its proxy's, if it has one."""
 
-    def __init__(self, incarnation: int, port: int = 0, keys: Keys | None = None) -> None:
+    def __init__(self, incarnation: int, port: int = 0, keys: Keys = LOCAL_KEYS) -> None:
         self.network = ZmqNetwork("127.0.0.1", port, keys)
         self.incarnation = incarnation
         self.be(self.network.address)
@@ -246,7 +248,7 @@ def test_word_of_a_death_arrives_from_outside(made: list[Worker]) -> None:
     made += [Worker(11), Worker(22)]
     here, there = made
     run_until(made, lambda: here.links.link(there.address).peer == 22)
-    outside = ZmqNetwork("127.0.0.1", 0)
+    outside = ZmqNetwork("127.0.0.1", 0, LOCAL_KEYS)
     notice = frames.peer_died(TOPOLOGY, 99, there.address, 22)
     run_until([here], lambda: outside.send(here.address, notice))
     run_until([here], lambda: bool(here.events))
@@ -270,17 +272,27 @@ def test_strangers_and_garbage_on_the_data_port_change_nothing(made: list[Worker
     context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
     with context.socket(zmq.PUSH) as rude:
         rude.linger = 1000
+        there.network.keys.introduce(rude)
         rude.connect(f"tcp://127.0.0.1:{port}")
         for number in range(300):
             rude.send(os.urandom(number))
         rude.send_multipart([b"x"] * 200)
         link.send(DATA, b"honest")
         run_until(made, lambda: there.links.malformed >= 500 and bool(there.got))
-        rude.send(bytes(frames.FRAME_BYTES_MAX + 1))
+        rude.send(bytes(frames.FRAME_BYTES_MAX + ENCRYPTION_BYTES + 1))
         link.send(DATA, b"still there")
         run_until(made, lambda: len(there.got) == 2)
     context.term()
     assert there.got == [(DATA, b"honest"), (DATA, b"still there")]
+
+
+def test_links_with_a_local_key_refuse_other_keys(made: list[Worker]) -> None:
+    made += [Worker(11), Worker(22), Worker(33, keys=Keys.generate(is_local=True))]
+    here, there, stranger = made
+    stranger.links.link(there.address).send(DATA, b"let me in")
+    here.links.link(there.address).send(DATA, b"honest")
+    run_until(made, lambda: bool(there.got) and there.network.refused > 0)
+    assert there.got == [(DATA, b"honest")]
 
 
 def test_only_holders_of_the_key_get_in(made: list[Worker]) -> None:
@@ -308,8 +320,8 @@ def test_only_holders_of_the_key_get_in(made: list[Worker]) -> None:
     context.term()
 
 
-@pytest.mark.parametrize("keys", [None, Keys.generate()], ids=["open", "keyed"])
-def test_the_largest_frame_arrives_also_when_it_is_encrypted(made: list[Worker], keys: Keys | None) -> None:
+@pytest.mark.parametrize("keys", [LOCAL_KEYS, Keys.generate()], ids=["local", "encrypted"])
+def test_the_largest_frame_arrives_also_when_it_is_encrypted(made: list[Worker], keys: Keys) -> None:
     made += [Worker(11, keys=keys), Worker(22, keys=keys)]
     here, there = made
     payload = bytes(3 * frames.FRAME_BYTES_MAX)
@@ -319,16 +331,16 @@ def test_the_largest_frame_arrives_also_when_it_is_encrypted(made: list[Worker],
 
 
 def test_the_port_and_the_host_must_be_ours() -> None:
-    network = ZmqNetwork("127.0.0.1", 0)
+    network = ZmqNetwork("127.0.0.1", 0, LOCAL_KEYS)
     with pytest.raises(Refused, match=f"port {network.port} on 127.0.0.1 is in use"):
-        ZmqNetwork("127.0.0.1", network.port)
-    with pytest.raises(NotAllowed, match="no keys are configured"):
-        ZmqNetwork("0.0.0.0", 0)
+        ZmqNetwork("127.0.0.1", network.port, LOCAL_KEYS)
+    with pytest.raises(NotAllowed, match="works only on loopback"):
+        ZmqNetwork("0.0.0.0", 0, LOCAL_KEYS)
     with pytest.raises(UsageError, match="is not an address of this machine"):
-        ZmqNetwork("no.such.host.invalid", 0, insecure=True)
+        ZmqNetwork("no.such.host.invalid", 0, Keys.generate())
     network.close()
     network.close()
-    again = ZmqNetwork("127.0.0.1", network.port)
+    again = ZmqNetwork("127.0.0.1", network.port, LOCAL_KEYS)
     again.close()
 
 
@@ -354,7 +366,7 @@ def test_ways_are_closed_when_they_have_not_been_wanted_for_a_while(made: list[W
 def test_processes_that_came_and_went_leave_nothing_on_a_way_that_is_not_used(made: list[Worker]) -> None:
     made.append(Worker(11))
     network = made[0].network
-    peer = ZmqNetwork("127.0.0.1", 0)
+    peer = ZmqNetwork("127.0.0.1", 0, LOCAL_KEYS)
     run_until(made, lambda: network.send(peer.address, b"x"))
     descriptor = network._out[peer.address].FD
 

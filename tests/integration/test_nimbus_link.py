@@ -11,6 +11,7 @@ import zmq
 
 from kit.chaos import wait
 from kit.clusters import heartbeat
+from kit.keys import LOCAL_KEYS
 from rainband.messaging.rpc import RpcClient, RpcServer
 from rainband.records.heartbeats import HeartbeatReply
 from rainband.supervisor.nimbus_link import HeartbeatAnswered, HeartbeatUnanswered, NimbusLink, patience_s
@@ -21,13 +22,13 @@ LEASE_S = 16.0  # of which an answer may take an eighth, also from a leader on a
 @pytest.fixture
 def silent() -> Iterator[RpcServer]:
     """Takes connections and requests and never answers, as a process that was stopped."""
-    with closing(RpcServer("127.0.0.1", 0)) as server:
+    with closing(RpcServer("127.0.0.1", 0, LOCAL_KEYS)) as server:
         yield server
 
 
 @pytest.fixture
 def leader() -> Iterator[RpcServer]:
-    with closing(RpcServer("127.0.0.1", 0)) as server:
+    with closing(RpcServer("127.0.0.1", 0, LOCAL_KEYS)) as server:
         done = threading.Event()
 
         def serve() -> None:
@@ -50,7 +51,7 @@ def test_two_silent_nimbuses_leave_half_of_the_lease(lease_s: float) -> None:
 
 def test_a_silent_leader_is_left_for_another_seed_at_once(silent: RpcServer, leader: RpcServer) -> None:
     news: list[object] = []
-    client = RpcClient([silent.address, leader.address])
+    client = RpcClient([silent.address, leader.address], keys=LOCAL_KEYS)
     assert all(socket.poll(60_000, zmq.POLLOUT) for socket in client.sockets)  # or it asks whichever connects first
     nimbus_link = NimbusLink(client, lambda: None, LEASE_S)
     try:

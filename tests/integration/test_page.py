@@ -21,7 +21,7 @@ from rainband.ui.server import PageServer
 shop, sales, mistaken = project_module("shop"), project_module("sales"), project_module("mistaken")
 DRAW_A_LOOP = """async (width) => {
   const [{ graph }, { render }] = await Promise.all([import("./graph.js"), import("./dom.js")]);
-  const now = await (await fetch("/api/topologies/shop")).json();
+  const now = await (await import("./live.js")).ask("/api/topologies/shop");
   const long = "campaignwindowsummarizer";
   const edge = (source, target, stream) => ({ ...now.edges[0], source, target, stream, grouping: "shuffle" });
   const edges = [edge("seeds", "fetch", "default"), edge("fetch", long, "default"), edge(long, "fetch", "outlinks")];
@@ -37,7 +37,7 @@ DRAW_A_LOOP = """async (width) => {
 # The page of a topology with 25 components in 13 layers, whose workers have not reported any edges yet.
 DRAW_A_LARGE_GRAPH = """(async () => {
   const [{ TopologyPage }, { render }] = await Promise.all([import("./topology.js"), import("./dom.js")]);
-  const now = await (await fetch("/api/topologies/shop")).json();
+  const now = await (await import("./live.js")).ask("/api/topologies/shop");
   const names = Array.from({ length: 25 }, (_, index) => `validate-step-${index}`);
   const components = Object.fromEntries(names.map((name) => [name, { ...now.components.parse, component: name }]));
   const edges = names.slice(1).map((target, at) => ({ source: names[at - at % 2], stream: "default", target }));
@@ -71,17 +71,23 @@ def cluster() -> Iterator[LocalCluster]:
 
 
 @pytest.fixture(scope="module")
-def address(cluster: LocalCluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+def server(cluster: LocalCluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[PageServer]:
     with PageServer(cluster, Config({"ui.port": 0}), tmp_path_factory.mktemp("state")) as server:
         running = cluster.submit(shop.topology(), config={"topology.probe.interval.secs": 30})
         running.wait_until(lambda now: now.errors > 0 and now.diagnosis.component == "fraud-score", timeout_s=120)
-        yield f"{server.address}/"
+        yield server
 
 
 @pytest.fixture(scope="module")
-def browser(address: str) -> Iterator[Browser]:
+def address(server: PageServer) -> str:
+    return f"{server.address}/"
+
+
+@pytest.fixture(scope="module")
+def browser(server: PageServer, address: str) -> Iterator[Browser]:
     """In the end: nothing in the console, and no other host was asked for anything."""
     with Browser(chromium()) as made:
+        made.log_in(server.link)
         yield made
         assert made.console == []
         assert [url for url in made.requests if not url.startswith(address)] == []
@@ -97,6 +103,17 @@ def test_whoever_opens_the_page_reads_what_limits_the_topology(address: str, bro
     emitted = "document.querySelector('.ledger dd').innerText"
     before = browser.run(emitted)
     browser.until_true(f"{emitted} !== '{before}'")
+
+
+def test_a_second_tab_needs_no_link_but_another_browser_does(address, browser):
+    browser.open(address)
+    browser.until_text("in flight")
+    with browser.second_tab():
+        browser.open(f"{address}#/topology/shop/")
+        browser.until_text("fraud-score is the bottleneck")
+    with Browser(chromium()) as other:
+        other.open(address)
+        other.until_text("Open the link that rainband has printed")
 
 
 def test_each_page_shows_live_data_on_any_screen_in_both_colours(address: str, browser: Browser) -> None:

@@ -62,7 +62,7 @@ def test_up_says_how_many_slots_cannot_be_used(tmp_path: Path, capsys: pytest.Ca
         socket.create_server((HOST, taken)),
         EmbeddedCluster(tmp_path, slots=2, slot_ports=(taken, free)) as cluster,
     ):
-        announce(cluster, as_json=False, known=True, page="")
+        announce(cluster, as_json=False, known=True, page=None)
     assert "1 slot(s) cannot be used: other processes are using their ports" in capsys.readouterr().err
 
 

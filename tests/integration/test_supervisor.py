@@ -23,7 +23,7 @@ from rainband.clock import SystemClock
 from rainband.config.settings import Config
 from rainband.errors import ClusterUnavailable, NotAllowed
 from rainband.messaging import frames
-from rainband.messaging.keys import Keys
+from rainband.messaging.keys import Keys, cluster_keys
 from rainband.messaging.network import UNWANTED_LOOKS, ZmqNetwork
 from rainband.messaging.topology_numbers import topology_number
 from rainband.records.placement import Assignment, Executor, Placement, Slot, TopologyStatus
@@ -482,7 +482,7 @@ def test_peers_on_other_hosts_are_told_of_a_death(tmp_path: Path) -> None:
     """By a frame to their data port, as soon as they can be reached."""
     own = free_port()
     supervisor = Supervisor(Config.layer({"nimbus.seeds": ["127.0.0.1:1"]}), SupervisorDisk(tmp_path, "one"), [own])
-    peer = ZmqNetwork("127.0.0.1", 0)
+    peer = ZmqNetwork("127.0.0.1", 0, cluster_keys())
     try:
         hosts = {"one": "127.0.0.1", "two": "127.0.0.1"}
         placements = (

@@ -117,6 +117,11 @@ class Browser:
         self._call("Page.navigate", url="about:blank")
         self._call("Page.navigate", url=address)
 
+    def log_in(self, link: str) -> None:
+        """Open a link with a token, which this tab keeps from then on."""
+        self.open(link)
+        self.until_true("location.protocol === 'http:' && !location.hash.startsWith('#token=')")
+
     def reload(self) -> None:
         """Returns when the page has loaded again, also if it has asked whether to leave."""
         before = self._loads

@@ -170,11 +170,13 @@ class Arena:
         self.close()
 
     @property
+    def keys(self) -> Keys:
+        return cluster_keys(str(self.settings.get("keys.dir", "")))
+
+    @property
     def client(self) -> Client:
         if self._client is None:
-            directory = self.settings.get("keys.dir")
-            keys = cluster_keys(str(directory)) if directory else None
-            self._client = Client(self.address, keys=keys, timeout_s=CALL_S)
+            self._client = Client(self.address, keys=self.keys, timeout_s=CALL_S)
         return self._client
 
     # Daemons

@@ -18,6 +18,7 @@ from servers import free_port
 
 from kit.chaos import Arena, wait
 from rainband.config.settings import Config
+from rainband.messaging.keys import cluster_keys
 from rainband.messaging.rpc import RpcClient
 from rainband.ui.access import Role
 from rainband.ui.server import PageServer
@@ -75,7 +76,7 @@ def test_both_audit_logs_name_the_person_who_has_logged_in(tmp_path):
     config = Config({"ui.port": 0, "ui.tokens.file": str(tmp_path / "tokens.json")})
     with contextlib.ExitStack() as stack:
         arena = stack.enter_context(Arena(tmp_path, supervisors=0))
-        control = stack.enter_context(contextlib.closing(RpcClient(arena.address, 30)))
+        control = stack.enter_context(contextlib.closing(RpcClient(arena.address, 30, keys=cluster_keys())))
         page = stack.enter_context(PageServer(control, config, tmp_path))
         port = free_port()
         provider = stack.enter_context(serving(port, PROVIDER, "--port", port))

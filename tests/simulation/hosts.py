@@ -227,7 +227,7 @@ class Supervisor:
         self.lease_s = options.lease_s
         self.beat_s = BEAT_S
         self.environment: dict[str, str] = {}
-        self.keys_file = None
+        self.keys_file = Path("cluster.key")
         self.secrets = None
         self.spares_ready_at: dict[str, float] = {}
         self.controllers = {port: SimSlotController(port, cast(Any, self)) for port in machine.ports}

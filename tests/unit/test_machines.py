@@ -11,9 +11,10 @@ import pytest
 
 import rainband
 from rainband.cli.commands.daemons import announce
+from rainband.cli.options import load_settings
 from rainband.cli.process import raise_open_file_limit
 from rainband.config.sources import read_settings
-from rainband.errors import InvalidConfig
+from rainband.errors import InvalidConfig, UsageError
 from rainband.packaging.bundle import build_bundle, open_bundle
 from rainband.sources.files.finding import LocalFiles
 from rainband.streams import StreamBuilder
@@ -78,6 +79,19 @@ def test_a_low_limit_of_open_files_is_raised(monkeypatch, soft, hard, raised):
     assert calls == [(limit, hard) for limit in raised]
 
 
+def test_the_daemons_of_up_get_their_settings_in_a_private_file(tmp_path, monkeypatch):
+    monkeypatch.setenv("RAINBAND_NIMBUS_BUNDLES_URL", "s3://overridden/")
+    monkeypatch.setattr(processes, "start_process", lambda argv, **how: SimpleNamespace(pid=0, argv=argv))
+    cluster = EmbeddedCluster(tmp_path, settings={"nimbus.bundles.url": "sftp://ann:hunter2@host/bundles"})
+    cluster._start("nimbus")
+    argv = cluster.children["nimbus"].argv
+    assert "hunter2" not in " ".join(argv)
+    assert (tmp_path / "nimbus.settings").stat().st_mode & 0o777 == 0o600
+    assert load_settings(None, (argv[-1],))["nimbus.bundles.url"] == "sftp://ann:hunter2@host/bundles"
+    with pytest.raises(UsageError, match="Use -c KEY=VALUE"):
+        load_settings(None, ("@missing",))
+
+
 def test_only_the_supervisors_of_up_get_the_mirror(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "mirror.toml").touch()
@@ -92,7 +106,7 @@ def test_only_the_supervisors_of_up_get_the_mirror(tmp_path, monkeypatch):
     assert supervisor.env["UV_CONFIG_FILE"] == str(tmp_path / "mirror.toml")
     assert supervisor.env["UV_INDEX_MIRROR_USERNAME"] == "aws"
     assert "UV_CONFIG_FILE" not in nimbus.env
-    assert "supervisor.worker.env=[]" in supervisor.argv
+    assert load_settings(None, (supervisor.argv[-1],))["supervisor.worker.env"] == ()
     assert processes.environment(supervisor.env) == processes.environment()
 
 
@@ -103,7 +117,7 @@ def test_up_names_a_withheld_proxy_without_its_value(tmp_path, monkeypatch, caps
         monkeypatch.setenv(name, "")
     monkeypatch.setenv("HTTPS_PROXY", "http://me:hunter2@proxy.invalid")
     monkeypatch.setenv("NO_PROXY", "localhost")
-    announce(EmbeddedCluster(tmp_path, settings={"supervisor.worker.env": passed}), as_json, known=True, page="")
+    announce(EmbeddedCluster(tmp_path, settings={"supervisor.worker.env": passed}), as_json, known=True, page=None)
     output = "".join(capsys.readouterr())
     assert ("--pass-env HTTPS_PROXY --pass-env NO_PROXY" in output) == ("--pass-env" in output) == (not passed)
     assert "hunter2" not in output

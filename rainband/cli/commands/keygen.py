@@ -1,4 +1,4 @@
-"""`rainband keygen`: create the key that a cluster needs on any address except loopback."""
+"""`rainband keygen`: create a key that also works on other addresses than loopback."""
 
 from __future__ import annotations
 

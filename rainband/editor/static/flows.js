@@ -11,7 +11,7 @@ export const linkTo = (name) => `#/flows/${encodeURIComponent(name)}`;
 /** The reason why a page cannot be shown. If it is the token, one can be entered. */
 export function refusal(error) {
   const enter = (event) => { event.preventDefault(); location.hash = `token=${new FormData(event.target).get("token").trim()}`; };
-  return [problem(error), error.status === 403 && h("form", { class: "seek", onsubmit: enter },
+  return [problem(error), [401, 403].includes(error.status) && h("form", { class: "seek", onsubmit: enter },
     h("label", null, "Token ", h("input", { name: "token", type: "password", autocomplete: "off", required: true })), h("button", null, "Use it"))];
 }
 

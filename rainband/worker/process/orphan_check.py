@@ -27,7 +27,7 @@ MOVED = "its tasks were moved"
 class OrphanCheck:
     """`unwanted` is the reason why Nimbus no longer needs the worker, or ''. Asks Nimbus on its own thread."""
 
-    def __init__(self, topologies: Path, keys: Keys | None, name: str, slot: Slot, wake: Callable[[], None]) -> None:
+    def __init__(self, topologies: Path, keys: Keys, name: str, slot: Slot, wake: Callable[[], None]) -> None:
         self.unwanted = ""
         self._topologies = topologies
         self._keys = keys

@@ -33,7 +33,7 @@ RETRY_S = 0.5
 class NimbusConnection:
     """Connects to the Nimbus of the homes in `topologies` when it is first called."""
 
-    def __init__(self, topologies: Path, keys: Path | None) -> None:
+    def __init__(self, topologies: Path, keys: Path) -> None:
         self._topologies = topologies
         self._keys = keys
         self._client: RpcClient | None = None
@@ -42,7 +42,7 @@ class NimbusConnection:
         if self._client is None:
             if (known := read_nimbus(self._topologies)) is None:
                 raise ClusterUnavailable("the supervisor has not recorded the address of Nimbus")
-            self._client = RpcClient(known[1], keys=Keys.load(self._keys) if self._keys else None)
+            self._client = RpcClient(known[1], keys=Keys.load(self._keys))
         return self._client.call(request)
 
     def close(self) -> None:

@@ -8,6 +8,7 @@ import threading
 import pytest
 
 from kit.descriptors import without_descriptors
+from kit.keys import LOCAL_KEYS
 from rainband.errors import Refused
 from rainband.messaging.keys import Keys
 from rainband.messaging.network import ZmqNetwork
@@ -16,7 +17,10 @@ NOBODY = "127.0.0.1:9"
 
 
 def test_what_is_sent_to_somebody_new_is_not_taken() -> None:
-    with contextlib.closing(ZmqNetwork("127.0.0.1", 0)) as one, contextlib.closing(ZmqNetwork("127.0.0.1", 0)) as two:
+    with (
+        contextlib.closing(ZmqNetwork("127.0.0.1", 0, LOCAL_KEYS)) as one,
+        contextlib.closing(ZmqNetwork("127.0.0.1", 0, LOCAL_KEYS)) as two,
+    ):
         while not one.send(two.address, b"before"):
             one.wait(0.01)
         with without_descriptors():
@@ -32,8 +36,8 @@ def test_what_is_sent_to_somebody_new_is_not_taken() -> None:
         assert NOBODY in one._out
 
 
-@pytest.mark.parametrize("keys", [None, Keys.generate()], ids=["open", "keyed"])
-def test_nobody_can_listen_and_nothing_of_the_try_stays(keys: Keys | None) -> None:
+@pytest.mark.parametrize("keys", [LOCAL_KEYS, Keys.generate()], ids=["local", "encrypted"])
+def test_nobody_can_listen_and_nothing_of_the_try_stays(keys: Keys) -> None:
     threads = set(threading.enumerate())
     for _ in range(3):
         with without_descriptors(), pytest.raises(Refused) as refused:

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 import zmq
 
+from kit.keys import LOCAL_KEYS
 from rainband.errors import Refused
 from rainband.host import control
 from rainband.host.control import ControlLink, ControlServer
@@ -19,7 +20,7 @@ from rainband.messaging import frames, network, rpc
 from rainband.messaging import sockets as sockets_module
 from rainband.messaging.network import ZmqNetwork
 from rainband.messaging.rpc import RpcClient, RpcServer
-from rainband.messaging.sockets import Socket, cannot_listen, libzmq
+from rainband.messaging.sockets import ENCRYPTION_BYTES, Socket, cannot_listen, libzmq
 
 NOBODY = "127.0.0.1:9"
 ROUTERS = ["Nimbus", "supervisor"]
@@ -36,9 +37,9 @@ BYTES_MAX = {
 def sockets() -> Iterator[dict[str, Socket]]:
     """Every kind of socket that the product makes, as it makes it."""
     with contextlib.ExitStack() as stack:
-        server, client = RpcServer("127.0.0.1", 0), RpcClient([NOBODY])
+        server, client = RpcServer("127.0.0.1", 0, LOCAL_KEYS), RpcClient([NOBODY], keys=LOCAL_KEYS)
         supervisor, link = ControlServer(), ControlLink(NOBODY, "t" * 32, 6700)
-        worker = ZmqNetwork("127.0.0.1", 0)
+        worker = ZmqNetwork("127.0.0.1", 0, LOCAL_KEYS)
         for made in (server, client, supervisor, link, worker):
             stack.callback(made.close)
         assert not worker.send(NOBODY, b"")
@@ -52,7 +53,7 @@ def sockets() -> Iterator[dict[str, Socket]]:
 def test_every_socket_is_bounded_and_notices_half_open_connections(sockets: dict[str, Socket], name: str) -> None:
     made = sockets[name]
     assert made.getsockopt(zmq.LINGER) == 0
-    assert made.getsockopt(zmq.MAXMSGSIZE) == BYTES_MAX[name]
+    assert made.getsockopt(zmq.MAXMSGSIZE) == BYTES_MAX[name] + (0 if "supervisor" in name else ENCRYPTION_BYTES)
     assert made.getsockopt(zmq.HEARTBEAT_IVL) == 1000
     assert made.getsockopt(zmq.HEARTBEAT_TIMEOUT) == 5000
     assert made.getsockopt(zmq.HANDSHAKE_IVL) == 3000

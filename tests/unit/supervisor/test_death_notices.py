@@ -21,7 +21,7 @@ class FakeNetwork:
     ports = 0
     sent: list[str] = []
 
-    def __init__(self, host: str, port: int, keys: Keys | None) -> None:
+    def __init__(self, host: str, port: int, keys: Keys) -> None:
         if not FakeNetwork.ports:
             raise Refused("port 0 on 127.0.0.1 is in use")
 

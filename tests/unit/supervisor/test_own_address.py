@@ -5,6 +5,7 @@ import pytest
 from rainband.cli.commands import doctor
 from rainband.config.settings import Config
 from rainband.messaging import sockets
+from rainband.messaging.keys import Keys
 from rainband.nimbus import service
 from rainband.supervisor import own_address
 
@@ -39,6 +40,7 @@ def test_the_route_to_a_local_nimbus_is_loopback():
 def test_the_daemons_and_doctor_warn_of_a_name_that_resolves_to_loopback(monkeypatch, caplog, host, ip, is_warned):
     monkeypatch.setattr(sockets, "resolve_own_host", lambda host: ip)
     monkeypatch.setattr(service, "open_storage", lambda config: 1 / 0)
+    monkeypatch.setattr(service, "cluster_keys", lambda directory: Keys.generate())
     config = Config.layer({"supervisor.host": host, "nimbus.host": host})
     with pytest.raises(ZeroDivisionError):
         service.NimbusService(config)

@@ -13,6 +13,7 @@ from kit.clusters import word_count
 from rainband.config.resources import ASKED
 from rainband.config.settings import Config
 from rainband.host.directories import LOAD_RESULT, PLAN, SpareFiles
+from rainband.messaging.keys import key_file
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.deploys import CheckLoad, LoadResult
 from rainband.records.placement import Assignment, Placement, Slot, TopologyStatus
@@ -217,7 +218,7 @@ def test_one_spare_stands_by_and_is_replaced_after_growing_delays(host, setting,
 )
 def test_one_process_makes_all_checks_of_a_deploy(host, ending, alive):
     answered = threading.Semaphore(0)
-    checker = load_checks.LoadChecker("a", host.disk.topologies, {}, 60.0, None, answered.release)
+    checker = load_checks.LoadChecker("a", host.disk.topologies, {}, 60.0, None, answered.release, key_file())
     state = Checkpoint(0, 0, (), 0.0)
 
     def check(token, plan=host.plan, **fields):
@@ -285,7 +286,8 @@ class Checks:
     def __init__(self, host):
         self.host = host
         self.answered = threading.Semaphore(0)
-        self.checker = load_checks.LoadChecker("a", host.disk.topologies, {}, 60.0, None, self.answered.release)
+        topologies = host.disk.topologies
+        self.checker = load_checks.LoadChecker("a", topologies, {}, 60.0, None, self.answered.release, key_file())
         self.checker.keep(["t"])
         self.check("t", savepoint=None)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import http.client
 import json
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +21,7 @@ from rainband.sources import IterableSpout
 from rainband.topology.builder import TopologyBuilder
 from rainband.ui.access import Role
 from rainband.ui.audit import STRANGERS_MAX, AuditLog
+from rainband.ui.openapi import DESCRIBED
 from rainband.ui.server import PageServer
 from rainband.ui.tokens import TokenFile
 
@@ -51,9 +53,13 @@ def connect(page: PageServer) -> http.client.HTTPConnection:
     return http.client.HTTPConnection(page.address.removeprefix("http://"), timeout=30)
 
 
+def signed(page: PageServer, **headers: str) -> dict[str, str]:
+    return {"authorization": f"Bearer {page.token}", **headers}
+
+
 def ask(page: PageServer, path: str, **headers: str) -> tuple[int, Any]:
     connection = connect(page)
-    connection.request("GET", path, headers=headers)
+    connection.request("GET", path, headers=signed(page, **headers))
     answer = connection.getresponse()
     text = answer.read()
     connection.close()
@@ -90,7 +96,7 @@ def test_a_topology_has_its_graph_and_also_the_fields_that_are_zero(page: PageSe
 @pytest.mark.slow
 def test_live_statistics_come_again_and_again(page: PageServer) -> None:
     connection = connect(page)
-    connection.request("GET", "/api/topologies/words/live")
+    connection.request("GET", "/api/topologies/words/live", headers=signed(page))
     answer = connection.getresponse()
     assert answer.getheader("content-type") == "text/event-stream; charset=utf-8"
     lines = [answer.readline().decode() for _ in range(4)]
@@ -104,7 +110,8 @@ def test_tuples_are_shown_as_they_come(page: PageServer) -> None:
     def tap(where: str) -> tuple[int, Any]:
         connection = connect(page)
         body = json.dumps({"component": "count", "where": where})
-        connection.request("POST", "/api/topologies/words/tap", body, {"content-type": "application/json"})
+        headers = {"content-type": "application/json", **signed(page)}
+        connection.request("POST", "/api/topologies/words/tap", body, headers)
         with connection.getresponse() as answer:
             first = answer.readline()
         connection.close()
@@ -137,7 +144,21 @@ def test_the_page_may_load_nothing_from_elsewhere(page: PageServer) -> None:
 
 
 def test_a_name_that_leads_here_from_elsewhere_is_refused(page: PageServer) -> None:
-    assert ask(page, "/api/topologies", host="evil.example:80")[0] == 401
+    assert ask(page, "/metrics", host="evil.example:80", authorization="")[0] == 401
+
+
+def test_on_loopback_only_the_metrics_and_the_files_need_no_token(page: PageServer) -> None:
+    statuses = {}
+    files = [("/", "GET"), ("/monitoring/alerts.yml", "GET")]
+    for path, method in [*((one.path, one.method) for one in DESCRIBED), *files]:
+        with closing(connect(page)) as connection:
+            connection.request(method, path.replace("{name}", "words"), headers={"content-type": "application/json"})
+            with connection.getresponse() as answer:
+                statuses[path] = answer.status, answer.getheader("www-authenticate")
+    admitted = {path: found[0] for path, found in statuses.items() if found != (401, "Bearer")}
+    assert admitted == {"/metrics": 200, "/": 200, "/monitoring/alerts.yml": 200}
+    assert "Open the link" in ask(page, "/api/me", authorization="Bearer outdated")[1]["fix"]
+    assert page.link == f"{page.address}/#token={page.token}"
 
 
 def test_a_port_that_was_chosen_and_is_in_use_is_refused(page: PageServer) -> None:
@@ -148,7 +169,7 @@ def test_a_port_that_was_chosen_and_is_in_use_is_refused(page: PageServer) -> No
 
 def order(page: PageServer, path: str, body: str, **headers: str) -> tuple[int, Any]:
     connection = connect(page)
-    connection.request("POST", path, body, {"content-type": "application/json", **headers})
+    connection.request("POST", path, body, {"content-type": "application/json", **signed(page, **headers)})
     answer = connection.getresponse()
     text = answer.read()
     connection.close()
@@ -204,7 +225,7 @@ def test_other_machines_are_served_only_where_there_are_tokens(tmp_path: Path) -
             PageServer(cluster, Config(settings), tmp_path)
         token = TokenFile(tmp_path / "tokens.json").create("board", Role.READ)
         with PageServer(cluster, Config(settings), tmp_path) as server:
-            assert ask(server, "/")[0] == 401
+            assert (server.link, ask(server, "/")[0]) == (server.address, 401)
             assert ask(server, "/api/me", authorization=f"Bearer {token}")[1]["role"] == "read"
             path = "/api/topologies/x/kill"
             assert order(server, path, "{}", authorization=f"Bearer {token}")[0] == 403
@@ -225,7 +246,7 @@ def test_a_reader_sees_versions_and_only_an_operator_rolls_back(tmp_path: Path) 
         for _ in range(2):
             running = cluster.submit(builder.create_topology(), replace=True)
             running.wait_drained(60)
-        assert ask(server, f"{named}/versions", host="board.example")[0] == 401
+        assert ask(server, f"{named}/versions", authorization="")[0] == 401
         assert order(server, f"{named}/rollback", "{}", **reader)[0] == 403
         assert order(server, f"{named}/rollback", '{"to": 9}', **operator)[0] == 409
         assert order(server, f"{named}/rollback", '{"active": false}', **operator)[1]["number"] == 1

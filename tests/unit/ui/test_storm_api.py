@@ -25,7 +25,9 @@ class Check(Bolt):
 @pytest.fixture(scope="module")
 def get(tmp_path_factory):
     def answer(path):
-        with urllib.request.urlopen(f"{server.address}/api/v1/{path}") as response:
+        headers = {"Authorization": f"Bearer {server.token}"}
+        request = urllib.request.Request(f"{server.address}/api/v1/{path}", headers=headers)
+        with urllib.request.urlopen(request) as response:
             return json.load(response)
 
     builder = TopologyBuilder("numbers")

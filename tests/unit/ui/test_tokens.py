@@ -8,7 +8,7 @@ import pytest
 
 from rainband.clock import VirtualClock
 from rainband.errors import NotAllowed, Refused, UsageError
-from rainband.ui.access import Caller, Person, Role, TokenWanted, admit
+from rainband.ui.access import Caller, Person, Role, TokenWanted, identify
 from rainband.ui.tokens import TokenFile
 
 
@@ -58,7 +58,7 @@ def test_only_the_token_of_a_proxy_names_a_person(tmp_path: Path, host: str) -> 
 
     def caller(token: str, user: str) -> Caller:
         headers = {"host": host, "authorization": f"Bearer {token}", "x-user": user.encode().decode("latin-1")}
-        return admit(headers, tokens.find, False)
+        return identify(headers, tokens.find)
 
     assert caller(plain, "Zoë") == Caller("board", Role.DEPLOY)
     assert caller(proxy, "Zoë") == Person("Zoë", Role.READ, "sso")

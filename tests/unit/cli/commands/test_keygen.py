@@ -17,8 +17,7 @@ def test_makes_a_private_key_that_loads(tmp_path: Path, capsys: pytest.CaptureFi
     path = directory / KEY_FILE
     assert str(path) in capsys.readouterr().out
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
-    assert cluster_keys(str(directory)) is not None
-    assert cluster_keys(None) is None
+    assert not cluster_keys(str(directory)).is_local
 
 
 def test_never_overwrites_one(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -37,7 +37,7 @@ def test_arguments() -> None:
 
 
 def test_the_supervisor_says_which_start_it_is_and_how_often_to_report() -> None:
-    words = worker_command(Path("/h/t-1"), Slot("one", 6700), Path("/l"), 17, 30.0, beat_s=0.25)
+    words = worker_command(Path("/h/t-1"), Slot("one", 6700), Path("/l"), 17, 30.0, beat_s=0.25, keys=Path("/k"))
     parsed = WorkerArguments.parse(words[words.index("--home") :])
     assert (parsed.start, parsed.beat_s) == (17, 0.25)
 
