@@ -31,6 +31,7 @@ SECTIONS = {
         "activate": ("topologies", "Resume a topology's spouts."),
         "deactivate": ("topologies", "Pause a topology's spouts."),
         "kill": ("topologies", "Stop a topology and remove it."),
+        "download": ("download", "Save the code that a topology was submitted with."),
         "export": ("export", "Package a stateless topology for a Storm cluster."),
     },
     "Inspect": {

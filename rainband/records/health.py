@@ -7,6 +7,7 @@ from enum import StrEnum
 from rainband.records.record import Record
 
 OTHER_LIBRARIES = "other_libraries"  # the kind of finding that a submit also logs
+OUTDATED = "outdated"  # that of a topology whose release is too old to run
 
 
 class Verdict(StrEnum):

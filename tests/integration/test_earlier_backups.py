@@ -5,7 +5,7 @@ import shutil
 import polars
 from pyiceberg.catalog.sql import SqlCatalog
 
-from kit.releases import check_shop, sample_fixture
+from kit.releases import check_shop, resubmit, sample_fixture
 from rainband import LocalCluster
 from rainband.cli.main import run
 
@@ -24,9 +24,12 @@ def test_combined_state_continues_from_a_backup_and_a_scheduled_savepoint(recove
     with shop_job.cluster_of(recovery, corrected="yes") as client:
         restore = ["restore", "cluster.backup", "--savepoints", str(recovery / "scheduled"), "--json"]
         assert run([*restore, "--nimbus", client.cluster().leader]) == 0
-        assert taken_at in capsys.readouterr().out
-        for name in recovery_job.NAMES:
-            check_shop(client.topology(name), recovery, name)
+        printed = capsys.readouterr()
+        assert taken_at in printed.out
+        assert "waits for a deploy: rainband submit FILE --name sums --replace" in printed.err
+        check_shop(resubmit(client, recovery_job, "bolts"), recovery, "bolts")
+        arguments = [str(recovery / "scheduled"), "1e6"]
+        check_shop(resubmit(client, recovery_job, "sums", "sums", arguments), recovery, "sums")
 
 
 def test_lakes_commit_the_staged_rows_and_skip_the_marked_ones(stores):
@@ -59,10 +62,11 @@ def test_a_script_with_whole_transactions_continues(stores):
 
 def test_a_lost_cluster_continues_from_its_manifests(manifests):
     import shop_job
+    import steps_job
 
     shutil.rmtree(manifests / "state")
     shared = str(manifests / "shared")
     with shop_job.cluster_of(manifests, corrected="yes") as client:
         restore = ["restore", shared, "-c", f"topology.state.url={shared}"]
         assert run([*restore, "--nimbus", client.cluster().leader]) == 0
-        check_shop(client.topology("steps"), manifests, "steps")
+        check_shop(resubmit(client, steps_job, "steps"), manifests, "steps")

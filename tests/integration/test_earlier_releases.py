@@ -8,7 +8,7 @@ from servers import Unavailable
 from servers.kafka import CACHE
 
 from kit.needs import missing
-from kit.releases import check_letters, check_position, check_shop, sample_fixture
+from kit.releases import check_letters, check_position, check_shop, resubmit, sample_fixture
 
 pytestmark = pytest.mark.usefixtures("without_pandas")
 shop = sample_fixture("shop.zip", is_costly=True)
@@ -29,7 +29,7 @@ def test_a_state_directory_continues_rescales_and_rolls_back(shop):
 
     with job.cluster_of(shop, corrected="yes") as client:
         for name in job.NAMES:
-            check_shop(client.topology(name), shop, name)
+            check_shop(resubmit(client, job, name), shop, name)
         ledger = client.topology("ledger")
         check_letters(ledger)
         before = ledger.state("balance", "user-0")
@@ -38,7 +38,8 @@ def test_a_state_directory_continues_rescales_and_rolls_back(shop):
         ledger.wait_until(lambda now: now.workers_running and now.components["balance"].tasks == 3, 120)
         assert ledger.state("balance", "user-0") == before
 
-        assert ledger.rollback(with_state=True).number == 1
+        ledger.rollback(to=1, with_state=True)
+        resubmit(client, job, "ledger", "ledger", ["1"])
         ids = [n for n, name, *_ in job.FIRST + job.SECOND if name == "user-0"]
         ledger.wait_running(120)
         ledger.wait_until(lambda _: ledger.state("balance", "user-0")["versions"] == dict.fromkeys(ids, 1), 120)
@@ -50,7 +51,7 @@ def test_key_groups_on_disk_continue(changes):
 
     with shop_job.cluster_of(changes, corrected="yes") as client:
         for name in changes_job.NAMES:
-            check_shop(client.topology(name), changes, name)
+            check_shop(resubmit(client, changes_job, name), changes, name)
 
 
 @pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
@@ -78,7 +79,7 @@ def test_fast_checkpoints_and_an_at_least_once_sink_continue(steps):
 
     with shop_job.cluster_of(steps, corrected="yes") as client:
         for name in steps_job.NAMES:
-            check_shop(client.topology(name), steps, name)
+            check_shop(resubmit(client, steps_job, name), steps, name)
 
 
 def test_alternating_chains_and_open_sliding_windows_continue(chains):
@@ -87,7 +88,7 @@ def test_alternating_chains_and_open_sliding_windows_continue(chains):
 
     with shop_job.cluster_of(chains, corrected="yes") as client:
         for name in chains_job.NAMES:
-            check_shop(client.topology(name), chains, name)
+            check_shop(resubmit(client, chains_job, name), chains, name)
 
 
 def test_long_lists_and_window_blocks_continue(blocks):
@@ -96,7 +97,7 @@ def test_long_lists_and_window_blocks_continue(blocks):
 
     with shop_job.cluster_of(blocks, corrected="yes") as client:
         for name in blocks_job.NAMES:
-            check_shop(client.topology(name), blocks, name)
+            check_shop(resubmit(client, blocks_job, name), blocks, name)
 
 
 def test_a_job_on_committed_offsets_continues(held, monkeypatch):
@@ -109,7 +110,7 @@ def test_a_job_on_committed_offsets_continues(held, monkeypatch):
     monkeypatch.setenv("PYTHONPATH", str(examples), prepend=os.pathsep if os.environ.get("PYTHONPATH") else None)
     numbers = [*sources_job.FIRST, *sources_job.SECOND]
     with sources_job.kafka() as (_, send, server), job.cluster_of(held, server, service="up") as client:
-        running = client.topology("offsets")
+        running = resubmit(client, job, "offsets", "topology")
         send(sources_job.SECOND)
         running.wait_until(lambda now: now.workers_running and job.count_committed(server) == len(numbers), 120)
         running.wait_until(lambda _: len(sources_job.kept(running)) >= len(numbers), 120)
