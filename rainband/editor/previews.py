@@ -8,7 +8,6 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import closing, suppress
 from dataclasses import replace
 from functools import partial
-from pathlib import Path
 
 import msgspec
 from sqlglot import exp
@@ -113,7 +112,7 @@ class Trial:
             return msgspec.structs.replace(found, error=self._error(error, statement), **marks, **self._guess(step))
         about_key = self._about_key(step)
         about_sample = "" if about_key else next((one.note for one in self.results.get(step, []) if one.note), "")
-        note = about_key or about_sample or _about_path(step)
+        note = about_key or about_sample
         return msgspec.structs.replace(found, note=note, note_is_about_sample=bool(about_sample), **self._guess(step))
 
     def _guess(self, step: Step) -> dict[str, object]:
@@ -254,18 +253,6 @@ class Trial:
         if sink and sink.takes_deletions:
             fix = "Choose its key in the form. For a total that has only one row, any column will do"
         return StepError(message, *place, fix, reason)
-
-
-def _about_path(step: Step) -> str:
-    """Workers run in a copy of the folder, which each deploy replaces."""
-    path = step.options["path"][0].value if step.connector == "file" and "path" in step.options else "/"
-    url = step.options["url"][0].value if "url" in step.options else ""
-    prefix = "sqlite:///" * url.startswith("sqlite:///")
-    path = url.removeprefix(prefix) if prefix else path
-    if step.is_sink and not re.match(r"[/~\[:]|\w+://", path):
-        whole = prefix + str(Path(path).absolute())
-        return f"On the cluster, {path} is in a copy of the folder that each deploy replaces. Write {whole} instead."
-    return ""
 
 
 class Previewer:

@@ -1,14 +1,13 @@
-"""What sinks write to relative paths on a cluster outlasts deploys and kills."""
+"""The relative path of a sink is one place, through deploys and on every supervisor of a machine."""
 
-import shutil
 import sqlite3
 import subprocess
 import sys
 from contextlib import closing
-from pathlib import Path
 
 from kit.chaos import wait
 from rainband import Client, LocalCluster, TopologyBuilder
+from rainband.formats import Csv
 from rainband.sinks import FileSink, SqlSink
 from rainband.sources import IterableSpout
 from rainband.supervisor.embedded import EmbeddedCluster
@@ -31,7 +30,7 @@ topology = builder.create_topology()
 """
 SCRIPT = """
 CREATE TABLE items (item TEXT) WITH (connector = 'file', path = '{items}');
-CREATE TABLE stored (item TEXT) WITH (connector = 'sqlite', url = 'sqlite:///script.db');
+CREATE TABLE stored (item TEXT) WITH (connector = 'sqlite', url = 'sqlite:///file:script.db?uri=true');
 CREATE TABLE listed (item TEXT) WITH (connector = 'file', path = 'listed', format = 'csv');
 INSERT INTO stored SELECT item FROM items;
 INSERT INTO listed SELECT item FROM items;
@@ -47,7 +46,7 @@ def read_files(folder):
     return [line for path in sorted(folder.glob("*.csv")) for line in path.read_text().split()[1:]]
 
 
-def test_each_run_keeps_its_output(tmp_path):
+def test_all_runs_write_to_one_place(tmp_path):
     project = tmp_path / "project"
     project.mkdir()
     items = tmp_path / "items.csv"
@@ -55,54 +54,49 @@ def test_each_run_keeps_its_output(tmp_path):
     (project / "job.py").write_text(JOB.format(items=str(items)))
     (project / "script.sql").write_text(SCRIPT.format(items=items))
     state = tmp_path / "state"
-    supervisor = state / "supervisor-1"
+    outputs = state / "supervisor-1" / "outputs"
 
-    with EmbeddedCluster(state) as cluster, Client(cluster.address) as client:
+    with EmbeddedCluster(state, supervisors=2, slots=2) as cluster, Client(cluster.address) as client:
 
         def submit(*arguments):
             command = [sys.executable, "-m", "rainband", "submit", *arguments, "--nimbus", cluster.address]
             done = subprocess.run(command, cwd=project, capture_output=True, text=True, check=True)
             return done.stdout + done.stderr
 
-        def wait_for_item(item):
-            wait(lambda: any(item in read_files(out) for out in supervisor.glob("topologies/shop-*/code/out")), 60)
+        def wait_for_items(*expected):
+            wait(lambda: read_files(outputs / "shop" / "out") == list(expected), 60)
 
-        for output in submit("job.py", "--dry-run"), submit("job.py"):
-            assert output.count("relative path shop.db") == output.count("relative path out") == 1
-        wait_for_item("tea")
+        assert "warning" not in submit("job.py")
+        wait_for_items("tea")
+        running = client.topology("shop")
+        notices = {error.error.rpartition(" go to ")[2].strip() for error in running.errors()}
+        assert notices == {str(outputs / "shop" / "out"), str(outputs / "shop" / "shop.db")}
+        (first,) = running.summary().assignment.hosts
+        client.drain(first)
         submit("job.py", "--replace")
+        assert first not in running.summary().assignment.hosts
         with items.open("a") as file:
             file.write("jam\n")
-        wait_for_item("jam")
-        output = submit("script.sql")
-        assert "relative path script.db" in output
-        assert "relative path listed" in output
+        wait_for_items("tea", "jam")
+        submit("script.sql")
         client.topology("script").wait_drained(90)
         for name in "shop", "script":
-            client.topology(name).kill(wait_s=1)
-        wait(lambda: not list(supervisor.glob("topologies/[!.]*/")), 60)
+            client.topology(name).kill()
+        wait(lambda: not list(state.glob("*/topologies/[!.]*/")), 60)
 
-    runs = sorted((supervisor / "outputs" / "shop").iterdir())
-    assert [read_table(run / "shop.db", "items") for run in runs] == [["tea"], ["jam"]]
-    assert [read_files(run / "out") for run in runs] == [["tea"], ["jam"]]
-    assert not list(supervisor.rglob("scratch.txt"))
-    (run,) = (supervisor / "outputs" / "script").iterdir()
-    assert read_table(run / "script.db", "stored") == read_files(run / "listed") == ["tea", "jam"]
+    assert read_table(outputs / "shop" / "shop.db", "items") == ["tea", "jam"]
+    assert read_table(outputs / "script" / "script.db", "stored") == ["tea", "jam"]
+    assert read_files(outputs / "script" / "listed") == ["tea", "jam"]
+    assert not list(state.rglob("scratch.txt"))
+    assert outputs.stat().st_mode & 0o777 == 0o700
 
 
-def test_a_local_cluster_names_relative_paths_and_keeps_their_output(tmp_path, caplog):
+def test_a_local_cluster_of_processes_writes_where_it_runs(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
     builder = TopologyBuilder("shop")
     builder.set_spout("items", IterableSpout(["tea"], outputs=["item"]))
-    for kind, place in ("relative", "out"), ("absolute", tmp_path / "out"):
-        builder.set_bolt(f"{kind}-files", FileSink(place), parallelism=2).shuffle_grouping("items")
-        builder.set_bolt(f"{kind}-table", SqlSink("items", url=f"sqlite:///{place}.db")).shuffle_grouping("items")
+    builder.set_bolt("files", FileSink("out", format=Csv()), parallelism=2).shuffle_grouping("items")
+    builder.set_bolt("table", SqlSink("items", url="sqlite:///out.db")).shuffle_grouping("items")
     with LocalCluster(processes=True, supervisors=1, slots=1) as cluster:
-        running = cluster.submit(builder.create_topology())
-        running.wait_drained(90)
-        told = [error.component for error in running.errors() if "is a relative path" in error.error]
-        assert sorted(told) == ["relative-files", "relative-table"]
-
-    (kept,) = [Path(message.rpartition(" is now in ")[2]) for message in caplog.messages if " is now in " in message]
-    (database,) = kept.glob("supervisor-1/shop/*/out.db")
-    assert read_table(database, "items") == ["tea"]
-    shutil.rmtree(kept)
+        cluster.submit(builder.create_topology()).wait_drained(90)
+    assert read_table(tmp_path / "out.db", "items") == read_files(tmp_path / "out") == ["tea"]
