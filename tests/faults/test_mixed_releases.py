@@ -30,27 +30,56 @@ def topology(folder: str):
 """
 
 
-def test_windows_stay_exact_on_four_workers_of_two_releases(tmp_path, previous_release):
-    (code := tmp_path / "code").mkdir()
-    (code / "job.py").write_text(JOB)
-    expected = []
+class Windows:
+    """The input and the output of JOB, in `folder`."""
 
-    def submit(prefix, *options):
+    def __init__(self, folder):
+        self.folder = folder
+        self.code = folder / "code"
+        self.code.mkdir()
+        (self.code / "job.py").write_text(JOB)
+        self.expected = []
+        self.append_rows(1)
+
+    def submit(self, arena, prefix, *options):
         command = [*prefix, sys.executable, "-m", "rainband", "submit", "job.py", "--nimbus", arena.address]
-        subprocess.run([*command, *options, "--", tmp_path], cwd=code, check=True)
+        subprocess.run([*command, *options, "--", self.folder], cwd=self.code, check=True)
 
-    def append_rows(at):
-        with open(tmp_path / "rows.jsonl", "a") as file:
+    def append_rows(self, at):
+        with open(self.folder / "rows.jsonl", "a") as file:
             file.writelines(f'{{"item": {n % KEYS}, "at": {at}}}\n' for n in range(3 * KEYS))
 
-    def read_counts():
-        with suppress(sqlite3.OperationalError), closing(sqlite3.connect(tmp_path / "out.db")) as database:
+    def read_counts(self):
+        with suppress(sqlite3.OperationalError), closing(sqlite3.connect(self.folder / "out.db")) as database:
             return database.execute("SELECT key, value FROM counts ORDER BY start, key").fetchall()
 
-    def close_window():
-        expected.extend((key, 3) for key in range(KEYS))
-        append_rows(10 * len(expected) // KEYS + 1)
-        wait(lambda: read_counts() == expected, 60, lambda: f"{read_counts()} {running.errors()}")
+    def close_one(self):
+        self.expected.extend((key, 3) for key in range(KEYS))
+        self.append_rows(10 * len(self.expected) // KEYS + 1)
+        wait(lambda: self.read_counts() == self.expected, 60, lambda: str(self.read_counts()))
+
+
+def test_a_job_outlives_the_upgrade_of_a_cluster_without_a_key(tmp_path, previous_release):
+    windows = Windows(tmp_path)
+    daemons = ["nimbus", "supervisor-1"]
+    prefix = dict.fromkeys(daemons, previous_release.prefix)
+    with closing(Arena(tmp_path / "cluster", settings=QUICK, prefix=prefix)) as arena:
+        arena.start(*daemons)
+        wait(lambda: arena.state("supervisor-1").joinpath("topologies", "nimbus").exists(), 60)
+        windows.submit(arena, previous_release.prefix)
+        windows.close_one()
+        for daemon in daemons:
+            arena.terminate(daemon)
+        keyless = set(arena.workers().values())
+        assert len(keyless) == 4
+        arena.prefix.clear()
+        arena.start(*daemons)
+        wait(lambda: keyless.isdisjoint(arena.workers().values()), 60, "workers without a key keep running")
+        windows.close_one()
+
+
+def test_windows_stay_exact_on_four_workers_of_two_releases(tmp_path, previous_release, shared_key):
+    windows = Windows(tmp_path)
 
     def await_releases(*releases):
         def have_started(now):
@@ -58,11 +87,10 @@ def test_windows_stay_exact_on_four_workers_of_two_releases(tmp_path, previous_r
 
         return [finding.kind for finding in running.wait_until(have_started, 120).health.findings]
 
-    append_rows(1)
     with Arena(tmp_path / "cluster", settings=QUICK, prefix={"supervisor-1": previous_release.prefix}) as arena:
-        submit(previous_release.prefix)
+        windows.submit(arena, previous_release.prefix)
         running = arena.client.topology("job")
-        close_window()
+        windows.close_one()
         arena.terminate("supervisor-1")
         arena.prefix.clear()
         arena.start("supervisor-1")
@@ -74,8 +102,8 @@ def test_windows_stay_exact_on_four_workers_of_two_releases(tmp_path, previous_r
             assert "mixed_releases" in await_releases(
                 *[previous_release.version] * (4 - upgraded), *[__version__] * upgraded
             )
-            close_window()
+            windows.close_one()
 
-        submit([], "--name", "job", "--replace")
+        windows.submit(arena, [], "--name", "job", "--replace")
         assert "mixed_releases" not in await_releases(*[__version__] * 4)
-        close_window()
+        windows.close_one()

@@ -30,7 +30,8 @@ ROWS_PER_STEP = 200
 CLOSER = "closer"  # the buyer of the last row, which closes the windows of all others
 PATIENCE_S = 120
 
-pytestmark = [pytest.mark.usefixtures("without_pandas"), pytest.mark.timeout(900)]  # three jobs start five times
+# Three jobs start five times.
+pytestmark = [pytest.mark.usefixtures("without_pandas", "shared_key"), pytest.mark.timeout(900)]
 
 
 def append_rows(path, numbers):

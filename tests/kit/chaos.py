@@ -171,7 +171,7 @@ class Arena:
 
     @property
     def keys(self) -> Keys:
-        return cluster_keys(str(self.settings.get("keys.dir", "")))
+        return cluster_keys(str(self.settings.get("keys.dir") or os.environ.get("RAINBAND_KEYS_DIR", "")))
 
     @property
     def client(self) -> Client:

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from kit.browser import Browser
+from rainband.messaging.keys import key_file
 
 
 @dataclass
@@ -54,7 +55,8 @@ def rainband_edit(folder: Path, home: Path, *options: str) -> Iterator[Served]:
         "-cnimbus.port=0",
         *options,
     ]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, env={**os.environ, "HOME": str(home)}) as process:
+    variables = {**os.environ, "HOME": str(home), "RAINBAND_KEYS_DIR": str(key_file().parent)}  # the key of the tests
+    with subprocess.Popen(command, stdout=subprocess.PIPE, env=variables) as process:
         try:
             assert process.stdout is not None
             yield Served(**json.loads(process.stdout.readline()))

@@ -139,11 +139,11 @@ def test_a_source_with_a_key_shows_its_current_rows():
 
 
 @pytest.mark.slow
-def test_a_sink_warns_of_a_key_that_loses_rows_and_of_a_path_that_a_deploy_replaces(folder):
+def test_a_sink_warns_of_a_key_that_loses_rows(folder):
     sink = "CREATE TABLE o (PRIMARY KEY ({})) WITH (connector = 'sqlite', url = 'sqlite:///o.db'); INSERT INTO o FROM t"
     notes = [preview(TIMED + sink.format(key), samples={"t": ROWS})["o"].note for key in ("k", "n")]
     assert notes[0].startswith("1 of these rows replace an earlier one with the same k")
-    assert notes[1].endswith(f"Write sqlite:///{folder}/o.db instead.")
+    assert not notes[1]
     step = preview(TIMED + sink.format("k"), samples={"t": [[None, *ROWS[0][1:]]]})["o"]
     assert step.note.startswith("The key k is NULL in some of these rows")
 

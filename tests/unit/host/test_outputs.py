@@ -181,5 +181,5 @@ def test_a_home_stays_until_its_output_has_moved(tmp_path, caplog):
 
 def test_a_job_of_the_previous_release_keeps_writing_into_its_copy_of_the_code(tmp_path):
     home = tmp_path / "topologies" / "wc-1-1"
-    assert find_output_directory(home, word_count(release="0.17.0")) is None
-    assert find_output_directory(home, word_count(release="0.18.0")) == tmp_path / "outputs" / "wc"
+    assert find_output_directory(home, word_count(packages={"rainband": "0.17.0"})) is None
+    assert find_output_directory(home, word_count(packages={"rainband": "0.18.0"})) == tmp_path / "outputs" / "wc"
