@@ -60,7 +60,8 @@ def guessed_columns(
     for place, name in enumerate(spout.outputs):
         types[name] = guesser.type_of([row[place] for _, row in rows], name.lower() in by_majority)
         if "VARCHAR" in types[name] or "JSON" in types[name]:
-            as_text += text_columns(name, [(at, row[place]) for at, row in rows], guesser.type_of, origin)
+            found = text_columns(name, [(at, row[place]) for at, row in rows], guesser.type_of, origin)
+            as_text += [column._replace(position=place + 1) for column in found]
     if is_whole_file:
         warnings += warn_of_last_row(rows, types, guesser, origin)
     return types, as_text, warnings

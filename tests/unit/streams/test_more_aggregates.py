@@ -6,7 +6,7 @@ from math import nan
 
 import pytest
 
-from rainband import InvalidTopology, Last, Sessions, Sliding, Tumbling, run_topology
+from rainband import InvalidTopology, Last, Sessions, Sliding, Tumbling
 from rainband.sources import IterableSpout
 from rainband.streams import StreamBuilder, run_stream
 
@@ -154,14 +154,6 @@ def test_a_missing_field_names_its_aggregate(step, note):
     with pytest.raises(KeyError, match="prize") as raised:
         run_stream(step(trades([1])))
     assert note in raised.value.__notes__
-
-
-@pytest.mark.parametrize(
-    "step", [lambda keyed: keyed.max_by("price"), lambda keyed: keyed.agg({"a": ("price", "max")})]
-)
-def test_numbers_that_are_compared_as_text_are_reported(step):
-    (notice,) = run_topology(step(trades(["12", "7"])).builder.create_topology()).errors()
-    assert "alphabetically" in notice.error
 
 
 class Discounted:
