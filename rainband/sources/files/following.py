@@ -4,8 +4,7 @@ The files alone cannot tell. A link that returns to a log must continue it, and 
 must make them the latest again. So the consumers decide, and they decide only this:
 
     Rotations are always followed. If a spout feeds only side inputs or broadcasts, an earlier target of a link is left
-    after a minute, and a copy that is not named like a rotation at once. A file or target that returns is read again,
-    which then needs no notice.
+    after a minute, and a copy that is not named like a rotation at once. A file or target that returns is read again.
 """
 
 from __future__ import annotations
@@ -16,8 +15,7 @@ from collections.abc import Callable
 from rainband import TopologyContext
 from rainband.sources.files.finding import Entry, Files, LocalFiles
 from rainband.sources.files.links import Links, VersionLinks
-from rainband.sources.files.rereads import Rereads
-from rainband.sources.files.tracking import Tracker, Turnover, family_of
+from rainband.sources.files.tracking import Tracker, family_of
 from rainband.sources.files.versions import READ_AS_LOG, feeds_only_latest_values, feeds_shared_value
 
 
@@ -28,7 +26,6 @@ class Following:
         self.tracker = tracker
         self.task = task
         reads_versions = feeds_only_latest_values(task)
-        self.rereads = None if reads_versions else Rereads(task.report_notice)
         self.reports_moves = not reads_versions and feeds_shared_value(task)
         links_class = VersionLinks if reads_versions else Links
         self.links = links_class(files, tracker, is_own) if isinstance(files, LocalFiles) else None
@@ -42,13 +39,6 @@ class Following:
         if self.reports_moves and self.links.moves:
             self.task.report_notice(READ_AS_LOG.format(path=min(self.links.moves)))
         return matching, beside
-
-    def report_rereads(self, turnover: Turnover, find_moved_away: Callable[[], set[str]], now: float) -> None:
-        """`find_moved_away` returns the vanished partitions whose files were rotated out of sight."""
-        if self.rereads is not None and (turnover.vanished or turnover.begun):
-            moved_away = find_moved_away() if turnover.vanished else set()
-            vanished = [file.path for file in turnover.vanished if file.name not in moved_away]
-            self.rereads.note_listing(vanished, [entry.path for entry in turnover.begun], now)
 
     def _list_beside(self, files: LocalFiles, matching: list[Entry]) -> list[Entry]:
         families = {family_of(file.path) for file in self.tracker.files.values()}

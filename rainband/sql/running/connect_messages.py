@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from decimal import Decimal
 from typing import Any
 
+from rainband.config.text import find_encoding
 from rainband.formats.registered import avro_parser
 from rainband.formats.registry import Codec
 
@@ -39,7 +40,7 @@ _decoder = json.JSONDecoder(parse_float=_parse_number)
 
 def parse_json(data: bytes | str) -> Any:
     """Like `json.loads`, but a number that a float would round becomes a Decimal."""
-    return _decoder.decode(data if isinstance(data, str) else data.decode(json.detect_encoding(data), "surrogatepass"))
+    return _decoder.decode(data if isinstance(data, str) else data.decode(find_encoding(data), "surrogatepass"))
 
 
 def connect_avro_parser(schemas: Sequence[Any]) -> Codec:

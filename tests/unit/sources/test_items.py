@@ -21,6 +21,7 @@ from rainband.formats import Decoder, Fields, Json
 from rainband.formats.splitting import JsonSplitter
 from rainband.sinks import PrintSink
 from rainband.sources import FileSpout, IterableSpout, KafkaSpout, RedisStreamSpout
+from rainband.sources.files.tracking import Position
 
 A, B = message([1, 2]), message([3], "b")
 ROWS = [(1, "a"), (2, "a"), (3, "b")]
@@ -223,7 +224,7 @@ def test_reading_resumes_at_every_position(file, limit):
             rows += filter(None, session.read(limit))
             position = session.reader.position
     assert rows == [(n, "a") for n in range(14)]
-    assert len(position) == 8
+    assert Position.from_tuple(position).items == 0
 
 
 def test_a_position_inside_a_document_is_checked(file):

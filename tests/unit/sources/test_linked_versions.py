@@ -272,7 +272,7 @@ SITUATIONS = [
         "a1 a2 a1",
         followed="x/app.log",
     ),
-    situation("restored by copying", f"{LOG}; {WITHDRAWN}; copy x/app.log.bak x/app.log", "a1 a2 a1", gaps="log"),
+    situation("restored by copying", f"{LOG}; {WITHDRAWN}; copy x/app.log.bak x/app.log", "a1 a2 a1"),
     situation("restored from a copy", f"{DRAFTED}; rename x/app.draft.log x/app.log", "a1 a2", "a1 a2 a1"),
     situation("a draft", f"{DRAFTED}; add x/app.draft.log z1", "a1 a2 z1", "a1 a2"),
     situation("a draft written in a stop", f"{DRAFTED}; stop; add x/app.draft.log z1", "a1 a2 z1", "a1 a2"),

@@ -1,20 +1,26 @@
-"""A followed file that is read again gets a notice, a rotation does not, and dated rotations survive a stop."""
+"""An export that is written anew never counts twice, only new rows are read, and rotations survive a stop."""
 
 import gzip
 import os
+import random
 import shutil
 
+import pyarrow as pa
+import pyarrow.parquet
 import pytest
 
 from kit.reading import keeping, kept
 from rainband import LocalCluster
+from rainband.formats import JoinedLines
+from rainband.sinks import FileSink, SqlSink
 from rainband.sources import FileSpout
-from rainband.sources.files.rereads import QUIET_S, Rereads
+from rainband.sources.files.exports import counts_repeats, extend_sample, find_overlap
+from rainband.streams import StreamBuilder
 
 
 @pytest.fixture
 def cluster():
-    with LocalCluster(virtual_clock=True) as cluster:
+    with LocalCluster(virtual_clock=True, raise_errors=False) as cluster:
         yield cluster
 
 
@@ -35,62 +41,131 @@ def numbers_in(running):
     return [int(line.split()[1]) for (line,) in kept(running)]
 
 
-def rereads_in(running):
-    return [record.error for record in running.errors() if "is read again from its start" in record.error]
+def is_refused(running):
+    return any("was written anew" in record.error and "rereads" in record.error for record in running.errors())
 
 
-def truncate(path, wait):
+def truncate(path, wait, numbers):
     path.write_text("")
     wait()
-    append(path, 1, 2, 3)
+    append(path, *numbers)
 
 
-def remove(path, wait):
+def remove(path, wait, numbers):
     path.unlink()
     wait()
-    append(path, 1, 2, 3)
+    append(path, *numbers)
 
 
-def replace(path, wait):
-    append(path.with_name("new"), 3, 1, 2)
+def replace(path, wait, numbers):
+    append(path.with_name("new"), *numbers)
     path.with_name("new").rename(path)
 
 
-@pytest.mark.parametrize("rewrite", [truncate, remove, replace])
-def test_a_rewritten_file_is_read_again_with_a_notice(cluster, log, rewrite):
-    append(log, 1, 2)
+def keep_backup(path, wait, numbers):
+    path.rename(path.with_name(f"{path.name}.old"))
+    append(path, *numbers)
+
+
+@pytest.mark.parametrize("rewrite", [truncate, remove, replace, keep_backup])
+def test_a_rewritten_file_waits_until_it_is_restored(cluster, log, rewrite):
+    append(log, 1, 2, 3)
     running = cluster.submit(keeping(FileSpout(log, follow=True)))
     cluster.advance(1)
-    rewrite(log, lambda: cluster.advance(1))
+    rewrite(log, lambda: cluster.advance(1), [4, 1, 2, 3])
     cluster.advance(2)
-    assert sorted(numbers_in(running)) == [1, 1, 2, 2, 3]
-    (notice,) = rereads_in(running)
-    assert notice.startswith(str(log))
-    assert running.statistics().health.verdict == "healthy"
+    assert (numbers_in(running), is_refused(running)) == ([1, 2, 3], True)
+    replace(log, None, [1, 2, 3, 4])
+    cluster.advance(4)
+    assert numbers_in(running) == [1, 2, 3, 4]
 
 
-def test_a_preallocated_log_gets_one_notice(cluster, log):
-    with log.open("wb", buffering=0) as file:
-        file.truncate(1000)
-        running = cluster.submit(keeping(FileSpout(log, follow=True)))
-        for number in range(3):
-            file.write(b"line %d\n" % number)
-            os.utime(log, (0, number))
-            cluster.advance(1)
+@pytest.mark.parametrize("rewrite", [truncate, remove, replace])
+@pytest.mark.parametrize("numbers", [[1, 2, 3, 4], [4]], ids=["longer", "only new"])
+def test_a_rewritten_file_adds_its_new_rows(cluster, log, rewrite, numbers):
+    append(log, 1, 2, 3)
+    running = cluster.submit(keeping(FileSpout(log, follow=True)))
     cluster.advance(1)
-    assert [record.count for record in running.errors() if "preallocating" in record.error] == [0]
+    rewrite(log, lambda: cluster.advance(1), numbers)
+    cluster.advance(2)
+    assert (numbers_in(running), is_refused(running)) == ([1, 2, 3, 4], False)
 
 
-def test_a_file_that_was_rewritten_during_a_stop_gets_the_notice(cluster, log, tmp_path):
-    topology = keeping(FileSpout(log, follow=True))
+def test_rereads_reads_it_again(cluster, log):
     append(log, 1, 2)
+    running = cluster.submit(keeping(FileSpout(log, follow=True, rereads=True)))
+    cluster.advance(1)
+    replace(log, None, [3, 1, 2])
+    cluster.advance(1)
+    assert numbers_in(running) == [1, 2, 3, 1, 2]
+
+
+def save_export(path, ids):
+    if path.suffix == ".parquet":
+        pyarrow.parquet.write_table(pa.table({"id": ids}), path)
+    else:
+        path.write_text("".join(f"{line}\n" for line in ["id", *ids]))
+    os.utime(path, (0, len(ids)))
+
+
+@pytest.mark.parametrize(
+    ("name", "changed", "follow"),
+    [("a.csv", 0, True), ("a.csv", 0, False), ("a.csv", -1, True), ("a.csv", -1, False), ("a.parquet", 0, True)],
+)
+def test_an_export_that_changed_during_a_stop_is_refused_after_each_start(cluster, tmp_path, name, changed, follow):
+    path = tmp_path / name
+    ids = [f"{number:0100}" for number in range(100)]  # which is more than a file's head
+    save_export(path, ids)
+    topology = keeping(FileSpout(path, follow=follow))
     running = cluster.submit(topology)
     cluster.advance(1)
-    running.kill(wait_s=0, savepoint=tmp_path / "saved")
-    replace(log, None)
-    running = cluster.submit(topology, start_from=tmp_path / "saved")
-    cluster.advance(2)
-    assert len(rereads_in(running)) == 1
+    ids[changed] = "corrected"
+    for _ in range(2):
+        running.kill(wait_s=0, savepoint=tmp_path / "saved")
+        save_export(path, [*ids, "new"])
+        running = cluster.submit(topology, start_from=tmp_path / "saved")
+        cluster.advance(2)
+        assert (len(kept(running)), is_refused(running)) == (100, True)
+
+
+def repeats(old, new):
+    sample = b""
+    for start in range(0, len(old), 30):
+        sample = extend_sample(sample, JoinedLines(b"".join([b"%d\n" % row for row in old[start : start + 30]])))
+    overlap = find_overlap(sample, [[b"%d" % row for row in new]])
+    return overlap.has_run or overlap.has_all
+
+
+def test_an_export_is_recognized_wherever_it_changed():
+    for size in 2, 3, 9, 17, 70:
+        old = list(range(size))
+        for at in old:
+            assert repeats(old, [*old[:at], -1, *old[at + 1 :]])
+            assert repeats(old, [*old[:at], -1, *old[at:]])
+            assert repeats(old, [*old[:at], *old[at + 1 :]])
+        assert repeats(old, old[::-1])
+        assert repeats(old, range(size // 2, 2 * size))
+        assert not repeats(old, range(size, 2 * size))
+
+
+@pytest.mark.parametrize("values", [2, 20, 200])
+def test_rows_that_are_equal_by_chance_make_no_export(values):
+    dice = random.Random(values)
+    assert not any(repeats(*[dice.choices(range(values), k=200) for _ in range(2)]) for _ in range(30))
+
+
+def test_only_state_and_sinks_without_a_key_count_a_row_twice():
+    builder = StreamBuilder("shop")
+    names = ["counted", "copied", "upserted", "table", "joined"]
+    counted, copied, upserted, table, joined = [
+        builder.source(FileSpout(f"{name}.csv", outputs=["id"], follow=True), name=name) for name in names
+    ]
+    counted.key_by("id").count()
+    copied.write(FileSink("out"))
+    upserted.write(SqlSink("rows", url="sqlite:///shop.db", key=["id"]))
+    joined.key_by("id").latest_join(table.key_by("id"))
+    plan = builder.create_topology().plan
+    assert [name for name in names if counts_repeats(plan, name)] == ["counted", "copied", "joined"]
 
 
 @pytest.mark.parametrize("old_name", ["app.log.1", "../app.log.1", "app.2026-03-04.log"])
@@ -103,16 +178,6 @@ def test_a_rotation_that_overwrites_the_one_before_is_quiet(cluster, log, old_na
         append(log, number)
     cluster.advance(2)
     assert (numbers_in(running), running.errors()) == ([1, 2, 3], ())
-
-
-def test_notices_name_one_file_of_a_listing_and_rest_for_a_while():
-    notices = []
-    rereads = Rereads(notices.append)
-    rereads.note_listing(["a", "b", "c"], ["a", "b", "new"], now=0)
-    rereads.note_listing(["a"], ["a"], now=1)
-    rereads.note_listing([], ["c"], now=2)
-    rereads.note_listing(["a"], ["a"], now=QUIET_S)
-    assert [notice.partition(" was ")[0] for notice in notices] == ["a, like 1 more,", "c", "a"]
 
 
 def follow_through_a_stop(cluster, log, meanwhile, path=None):
