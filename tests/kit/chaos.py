@@ -151,6 +151,8 @@ class Arena:
             (directory / "keys").mkdir(mode=0o700)
             Keys.generate().save(directory / "keys" / KEY_FILE)
             self.settings["keys.dir"] = str(directory / "keys")
+        elif named := os.environ.get("RAINBAND_KEYS_DIR"):  # which the daemons do not inherit
+            self.settings.setdefault("keys.dir", named)
         own = self.extra.get("nimbus", {})
         self.host = str(own.get("nimbus.host", "127.0.0.1"))
         self.port = free_port()
@@ -171,7 +173,7 @@ class Arena:
 
     @property
     def keys(self) -> Keys:
-        return cluster_keys(str(self.settings.get("keys.dir") or os.environ.get("RAINBAND_KEYS_DIR", "")))
+        return cluster_keys(str(self.settings.get("keys.dir", "")))
 
     @property
     def client(self) -> Client:
