@@ -12,6 +12,7 @@ from typing import Any, TypeAlias, overload
 
 Seconds: TypeAlias = float | timedelta
 """A duration: a number of seconds, or a timedelta."""
+DOUBLINGS_MAX = 60  # beyond any limit, and far from an overflow
 
 
 @overload
@@ -36,6 +37,24 @@ def in_seconds(value: Any) -> Any:
     if isinstance(value, tuple | list) and any(isinstance(part, timedelta) for part in value):
         return tuple([in_seconds(part) for part in value])
     return value
+
+
+def describe_duration(seconds: float) -> str:
+    """Return a duration in words, such as "0.4 s", "45 s", "12 min", "2.5 h" or "3 days"."""
+    if seconds < 10:
+        return f"{round(max(0.0, seconds), 1):g} s"
+    if seconds < 2 * 60:
+        return f"{seconds:.0f} s"
+    if seconds < 2 * 3600:
+        return f"{seconds / 60:.0f} min"
+    if seconds < 2 * 86400:
+        return f"{round(seconds / 3600, 1):g} h"
+    return f"{round(seconds / 86400, 1):g} days"
+
+
+def double_delay(delay_s: float, max_s: float, *, times: int = 1, min_s: float = 0.0) -> float:
+    """Return a delay after it has doubled so many `times`, within its limits."""
+    return float(min(max_s, max(min_s, delay_s * 2.0 ** min(times, DOUBLINGS_MAX))))
 
 
 def is_inexact(seconds: float) -> bool:

@@ -10,7 +10,7 @@ Any other table is left alone, and is *suspect* unless a replay of the sources m
 from __future__ import annotations
 
 from rainband.checkpoints.mapping import StateMapping
-from rainband.errors import without_passwords
+from rainband.errors.passwords import without_passwords
 from rainband.records.checkpoints import EVERYTHING, Checkpoint
 from rainband.topology.plan import ComponentPlan, Plan
 

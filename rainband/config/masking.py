@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from rainband.errors import without_passwords
+from rainband.errors.passwords import without_passwords
 
 SECRET = re.compile(r"secret|passw|token|credential|private|api_?key", re.IGNORECASE)
 MASKED = "••••"

@@ -15,7 +15,6 @@ from typing import Any
 PAUSE_S = 0.2
 CLOSE_S = 2.0
 GRACE_S = 1.0  # so that a call that keeps to its own timeout raises its own error
-LOGIN_REFUSED = "kafka_login_refused"  # the subcode of such an error
 TOPIC = re.compile(r"[\w.-]{1,249}", re.ASCII)
 # What a broker's restart causes, while its partitions and groups move and its connections close.
 TRANSIENT_ERRORS = {

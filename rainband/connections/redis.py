@@ -9,6 +9,7 @@ from typing import Any
 
 from rainband.connections.addresses import TIMEOUT_S, Server
 from rainband.connections.redis_sentinel import Sentinels
+from rainband.durations import double_delay
 
 TLS_OPTIONS = {"ca": "ssl_ca_certs", "cert": "ssl_certfile", "key": "ssl_keyfile"}
 BLOCK_MS = 5000  # then it asks again, because the stream may have been replaced by one with lower ids
@@ -118,7 +119,7 @@ class StreamBell:
         """Back off, because some servers and proxies never allow a blocking read."""
         self.close()
         self.retry_at = now + self.retry_s
-        self.retry_s = min(2 * self.retry_s, RETRY_MAX_S)
+        self.retry_s = double_delay(self.retry_s, RETRY_MAX_S)
 
     def close(self) -> None:
         self.connection.disconnect()

@@ -27,7 +27,8 @@ from rainband.editor.samples import (
 )
 from rainband.editor.showing import shown
 from rainband.editor.spelling import MISSING
-from rainband.errors import RainbandError, UsageError, describe_error, without_passwords
+from rainband.errors import RainbandError, UsageError, describe_error
+from rainband.errors.passwords import without_passwords
 from rainband.sql.database import connect
 from rainband.sql.planning.relations import Relation
 from rainband.sql.syntax import AppendOnlySink, Located, NeedsWatermark, Node, QueryRefused, parse

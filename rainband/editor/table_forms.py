@@ -21,7 +21,8 @@ from rainband.editor.spelling import (
     path_in,
     text_of,
 )
-from rainband.errors import UsageError, without_passwords
+from rainband.errors import UsageError
+from rainband.errors.passwords import without_passwords
 from rainband.sources.generated import RATE
 
 BLANK: Values = {"columns": [], "time": "", "delay": "5 seconds", "key": []}

@@ -9,7 +9,7 @@ import logging
 import sys
 from contextlib import suppress
 
-from rainband.errors import without_passwords
+from rainband.errors.passwords import without_passwords
 from rainband.logs.lines import USER_ERRORS, about
 from rainband.metrics.causes import cause_in
 from rainband.records.heartbeats import ErrorRecord

@@ -16,7 +16,8 @@ import msgspec
 
 from rainband.clock import SystemClock
 from rainband.config.masking import masked
-from rainband.errors import without_passwords, without_surrogates
+from rainband.errors import without_surrogates
+from rainband.errors.passwords import without_passwords
 
 TEXT = "%(asctime)s %(levelname)s %(name)s: %(message)s"
 AUDIT = "rainband.audit"

@@ -11,6 +11,7 @@ from urllib.parse import unquote
 import msgspec
 
 from rainband.errors import UsageError
+from rainband.errors.passwords import without_credentials
 from rainband.packaging.requirements import (
     EXCLUDED,
     OVERRIDDEN,
@@ -119,7 +120,7 @@ class Lock:
         for folder in dict.fromkeys([self.project, self.root]):
             uv = read_pyproject(folder / PYPROJECT).tool.uv
             # The lock has no user names.
-            explicit = [i for i in uv.index if i.explicit and re.sub("//[^/]*@", "//", i.url).rstrip("/") in used]
+            explicit = [i for i in uv.index if i.explicit and without_credentials(i.url).rstrip("/") in used]
             lines += tidy_lines([*uv.index_lines(), *[index.as_line() for index in explicit]], folder / PYPROJECT)
         defaults = [line for line in lines if line.startswith("--index-url")]
         return [line for line in lines if line not in defaults[1:] or line == defaults[0]]

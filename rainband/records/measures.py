@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import KW_ONLY, dataclass
 from typing import Any, get_type_hints
 
-from rainband.errors import without_passwords
+from rainband.errors.passwords import without_passwords
 
 
 @dataclass(frozen=True)

@@ -21,6 +21,7 @@ from typing import IO, Protocol
 import psutil
 
 from rainband import EmitRefused, Mailbox, UsageError
+from rainband.durations import double_delay
 from rainband.logs.lines import Origin
 from rainband.storm.command import Command
 from rainband.storm.foreign import LOG_LEVELS, count_metric, now
@@ -140,7 +141,7 @@ class Child:
                     what = self._live(first or self.parent.command.start(self.project, self.config))
                 except (UsageError, OSError) as error:
                     what = f"failed: {error}"
-                delay_s = RESTART_S if self.works else min(2 * delay_s, RESTART_MAX_S)
+                delay_s = RESTART_S if self.works else double_delay(delay_s, RESTART_MAX_S)
                 first, self.works = None, False
                 self.parent.mailbox.ask(self._ended, what)
 

@@ -10,8 +10,9 @@ import subprocess
 from collections.abc import Iterable
 from urllib.parse import unquote, urlsplit
 
-from rainband.errors import QUERY_PASSWORD, UsageError
-from rainband.packaging.requirements import PASSWORD, SOURCE
+from rainband.errors import UsageError
+from rainband.errors.passwords import QUERY_PASSWORD, has_password
+from rainband.packaging.requirements import SOURCE
 
 USER_ALONE = re.compile(r"https?://(?!\$\{\w+\}@)([^/\s:]+)@(\S+)")
 FIXED_USERS = ("__token__", "aws", "oauth2accesstoken", "VssSessionToken")  # of the registries' keyring plugins
@@ -27,7 +28,7 @@ def refuse_tokens(lines: Iterable[str]) -> None:
         login = USER_ALONE.search(line)
         query = QUERY_PASSWORD.search(line) if SOURCE.fullmatch(line) else None
         has_token = login is not None and not _is_user_name(unquote(login[1]), login[0])
-        if has_token or PASSWORD.search(line) or (query is not None and "${" not in query[0]):
+        if has_token or has_password(line) or (query is not None and "${" not in query[0]):
             host = re.search(r"://(?:[^/\s]*@)?([^/\s?]*)", line)
             raise UsageError(
                 f"the requirements have a token in the URL of {host[1] if host else 'an index'}, "

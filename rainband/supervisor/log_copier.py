@@ -17,7 +17,7 @@ from pathlib import Path
 import msgspec
 
 from rainband.clock import SystemClock
-from rainband.errors import without_passwords
+from rainband.errors.passwords import without_passwords
 from rainband.host.directories import write_file
 from rainband.logs.lines import Origin, parsed, printed_line, topology_in
 

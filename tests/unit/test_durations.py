@@ -23,6 +23,7 @@ from rainband import (
     WindowedBolt,
     run_bolt,
 )
+from rainband.durations import describe_duration, double_delay
 from rainband.sinks import FileSink, HttpSink, RedisSink
 from rainband.sources import FileSpout, IterableSpout, MqttSpout, SocketSpout, SqlSpout, SqsSpout
 from rainband.streams import StreamBuilder
@@ -180,3 +181,16 @@ def test_the_virtual_clock_advances_by_a_timedelta():
         began = cluster.now
         cluster.advance(MINUTE)
         assert cluster.now == pytest.approx(began + 60)
+
+
+@pytest.mark.parametrize(
+    ("seconds", "text"),
+    [(-1, "0 s"), (0.44, "0.4 s"), (5, "5 s"), (59.9, "60 s"), (245, "4 min"), (11220, "3.1 h"), (259200, "3 days")],
+)
+def test_a_duration_in_words(seconds, text):
+    assert describe_duration(seconds) == text
+
+
+def test_a_delay_doubles_within_its_limits():
+    assert [double_delay(1, 60, times=times) for times in (0, 1, 5, 6, 10**6)] == [1, 2, 32, 60, 60]
+    assert double_delay(0, 60, min_s=0.5) == 0.5

@@ -2,7 +2,8 @@
 
 import pytest
 
-from rainband.errors import UsageError, describe_error, without_passwords
+from rainband.errors import UsageError, describe_error
+from rainband.errors.passwords import without_passwords
 
 
 @pytest.mark.parametrize("password", ["Sesame", "a@b:c", "x/y#z?", "1234", "à'la", "p%40ss"])

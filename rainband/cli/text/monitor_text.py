@@ -7,9 +7,12 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
+from rich.cells import cell_len
+
 from rainband.cli.text.failures import evictions, held_rows, labelled, late_rows, slow_states
-from rainband.cli.text.output import format_duration, one_line
+from rainband.cli.text.output import lay_out_table, one_line
 from rainband.cli.text.timeline import describe_event, fold_old_errors
+from rainband.durations import describe_duration
 from rainband.metrics.diagnosis import percent, sentence
 from rainband.records.health import Finding, see, text_of
 from rainband.records.heartbeats import EventClock
@@ -36,7 +39,7 @@ def headline(now: Statistics, width: int) -> str:
 
     workers = f"{now.workers_running} of {now.workers_wanted} workers"
     silent = [f"{name} silent for {seconds:.0f} s" for name, seconds in now.silent.items()]
-    first = [f"{now.name} {status_text(now)}", workers, f"up {format_duration(now.uptime_s)}", *silent]
+    first = [f"{now.name} {status_text(now)}", workers, f"up {describe_duration(now.uptime_s)}", *silent]
     texts = [f"{', '.join(first)}: {now.health.verdict}", *explanations(now)]
     if has_earlier_totals(now):
         texts.append(ALL_VERSIONS)
@@ -102,10 +105,11 @@ def summary(now: Statistics, width: int) -> tuple[str, str]:
         del cells["retrying"]
     if now.late == 0:
         del cells["late"]
-    widths = {name: max(len(name), NUMBER_WIDTH) for name in cells}
-    gap = "  " if sum(widths.values()) + 2 * (len(cells) - 1) <= width else " "
-    header = gap.join([name.upper().rjust(widths[name]) for name in cells])
-    return header, gap.join([text.rjust(widths[name]) for name, text in cells.items()])
+    needed = sum(max(len(name), NUMBER_WIDTH) for name in cells) + 2 * (len(cells) - 1)
+    gap = 2 if needed <= width else 1
+    table = lay_out_table([*cells], [[*cells.values()]], right=cells, gap=gap, min_width=NUMBER_WIDTH)
+    header, line = table.split("\n")
+    return header, line
 
 
 def past(
@@ -187,7 +191,7 @@ def time_and_state(now: Statistics, width: int, wall: float) -> str:
         rows.append((
             name,
             "-" if at.clock is None else moment(at.clock, wall),
-            "-" if at.clock is None or not 0 <= wall - at.clock < DAY_S else format_duration(wall - at.clock),
+            "-" if at.clock is None or not 0 <= wall - at.clock < DAY_S else describe_duration(wall - at.clock),
             *sizes,
             at.held_by if stands else "",
             moment(wall - at.still_s, wall) if stands else "",
@@ -231,7 +235,7 @@ def workers(now: Statistics, width: int) -> str:
             f"{worker.rss_bytes / 1e6:,.0f} MB",
             number(worker.pending),
             str(worker.restarts),
-            format_duration(worker.uptime_s),
+            describe_duration(worker.uptime_s),
         ))
     _, pending = name_counts(now)
     return columns(("worker", "pid", "state", "busy", "cpu", "memory", pending, "restarts", "up"), rows, width)
@@ -270,23 +274,16 @@ def columns(names: Sequence[str], rows: Sequence[Sequence[str]], width: int, spa
 
     Columns in `spare` are left out, one by one, where it is still too wide.
     """
-    lines = [[name.upper() for name in names], *([cell[:WIDEST_NAME] for cell in row] for row in rows)]
-    widths = [max(len(line[position]) for line in lines) for position in range(len(names))]
-    gap = "  " if sum(widths) + 2 * (len(widths) - 1) <= width else " "
-    if spare and sum(widths) + len(widths) - 1 > width:
-        drop = names.index(spare[0])
-        rest = [[*row[:drop], *row[drop + 1 :]] for row in (names, *rows)]
-        return columns(rest[0], rest[1:], width, spare[1:])
-    left = {position for position, name in enumerate(names) if name in TEXTS}
-
-    def line_of(cells: Sequence[str]) -> str:
-        padded = [
-            cell.ljust(wide) if position in left else cell.rjust(wide)
-            for position, (cell, wide) in enumerate(zip(cells, widths, strict=True))
-        ]
-        return gap.join(padded).rstrip()
-
-    return "\n".join([line_of(line) for line in lines])
+    cells = [[cell[:WIDEST_NAME] for cell in row] for row in rows]
+    for gap in 2, 1:
+        table = lay_out_table(names, cells, right=set(names).difference(TEXTS), gap=gap)
+        if max(map(cell_len, table.split("\n"))) <= width:
+            return table
+    if not spare:
+        return table
+    drop = names.index(spare[0])
+    rest = [[*row[:drop], *row[drop + 1 :]] for row in (names, *rows)]
+    return columns(rest[0], rest[1:], width, spare[1:])
 
 
 def number(value: float) -> str:

@@ -8,9 +8,13 @@ import logging
 import re
 import sys
 import traceback
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
+from typing import Literal
 
-from rainband.errors import InvalidTopology, RainbandError, UsageError, without_passwords
+from rainband.errors import InvalidTopology, RainbandError, UsageError
+from rainband.errors.passwords import without_passwords
+
+UNLIMITED_WIDTH = 100_000  # rich would otherwise cut cells to fit a terminal
 
 
 def print_json(document: object) -> None:
@@ -141,27 +145,26 @@ def print_error(error: BaseException, as_json: bool, with_traceback: bool = Fals
 
 def format_table(rows: Sequence[Sequence[object]], header: Sequence[str]) -> str:
     """Format a table. A column is as wide as its widest cell, numbers are aligned to the right, and None is a dash."""
-    cells = [[_cell(value) for value in row] for row in rows]
-    widths = [max(len(name), *(len(row[i]) for row in cells)) if cells else len(name) for i, name in enumerate(header)]
-    right = [bool(rows) and all(isinstance(row[i], int | float | None) for row in rows) for i in range(len(header))]
-
-    def line(values: Sequence[str]) -> str:
-        padded = [v.rjust(w) if r else v.ljust(w) for v, w, r in zip(values, widths, right, strict=True)]
-        return "  ".join(padded).rstrip()
-
-    return "\n".join([line([name.upper() for name in header]), *map(line, cells)])
+    numeric = {name for i, name in enumerate(header) if all(isinstance(row[i], int | float | None) for row in rows)}
+    return lay_out_table(header, [[_cell(value) for value in row] for row in rows], right=numeric)
 
 
-def format_duration(seconds: float) -> str:
-    """Format a duration as 12.3s, 4m05s, 3h07m or 2d04h."""
-    if seconds < 60:
-        return f"{seconds:.1f}s"
-    minutes, rest = divmod(int(seconds), 60)
-    hours, minutes_left = divmod(minutes, 60)
-    days, hours_left = divmod(hours, 24)
-    if days:
-        return f"{days}d{hours_left:02d}h"
-    return f"{hours}h{minutes_left:02d}m" if hours else f"{minutes}m{rest:02d}s"
+def lay_out_table(
+    header: Sequence[str], rows: Sequence[Sequence[str]], *, right: Container[str], gap: int = 2, min_width: int = 0
+) -> str:
+    """Align texts in columns, with `gap` blanks between them. The columns named in `right` are aligned to the right."""
+    from rich.console import Console
+    from rich.table import Table
+    from rich.text import Text
+
+    table = Table(box=None, padding=(0, gap, 0, 0), pad_edge=False)
+    for name in header:
+        justify: Literal["left", "right"] = "right" if name in right else "left"
+        table.add_column(Text(name.upper()), justify=justify, no_wrap=True, min_width=min_width)
+    for row in rows:
+        table.add_row(*[Text(escape_controls(cell)) for cell in row])
+    lines = Console(width=UNLIMITED_WIDTH).render_lines(table, pad=False)
+    return "\n".join("".join(segment.text for segment in line).rstrip() for line in lines)
 
 
 def parse_duration(text: str) -> float:

@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING
 from rich.text import Text
 
 from rainband.cli.text.monitor_text import has_earlier_totals, in_order, latency, name_counts, number
-from rainband.cli.text.output import escape_controls, format_duration, one_line
+from rainband.cli.text.output import escape_controls, one_line
+from rainband.durations import describe_duration
 from rainband.metrics.diagnosis import percent
 
 if TYPE_CHECKING:
@@ -67,7 +68,7 @@ def headline(now: Statistics, width: int) -> list[Text]:
     from rainband.client.running import status_text
 
     workers = f"{now.workers_running} of {now.workers_wanted} workers"
-    status = f"{status_text(now)}  {workers}  up {format_duration(now.uptime_s)}"
+    status = f"{status_text(now)}  {workers}  up {describe_duration(now.uptime_s)}"
     verdict = str(now.health.verdict), "" if now.health.verdict == "healthy" else BAD
     lines = [Text.assemble((now.name, "bold"), "  ", (status, QUIET), "  ", verdict)]
     wrong = [found.text for found in now.health.findings[:1] if found.text != now.diagnosis.text]

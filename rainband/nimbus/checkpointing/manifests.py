@@ -21,6 +21,7 @@ from dataclasses import dataclass
 from math import inf
 from typing import NamedTuple
 
+from rainband.durations import double_delay
 from rainband.metrics.diagnosis import sentence
 from rainband.metrics.proofs import degraded
 from rainband.nimbus.checkpointing import lineage
@@ -151,7 +152,8 @@ class Manifests:
             return None
         progress.writing_since, progress.problem = inf, problem
         if problem:
-            progress.retry_at, progress.retry_s = now + progress.retry_s, min(RETRY_MAX_S, 2 * progress.retry_s)
+            progress.retry_at = now + progress.retry_s
+            progress.retry_s = double_delay(progress.retry_s, RETRY_MAX_S)
             return None
         progress.durable, progress.retry_s = manifest, RETRY_FIRST_S
         if was_overtaken is not None:

@@ -9,15 +9,8 @@ from msgspec.structs import replace
 
 from rainband.build import VERSION
 from rainband.config.resources import total
-from rainband.errors import (
-    RainbandError,
-    Refused,
-    TopologyExists,
-    TopologyNotFound,
-    TopologyUnreadable,
-    did_you_mean,
-    without_passwords,
-)
+from rainband.errors import RainbandError, Refused, TopologyExists, TopologyNotFound, TopologyUnreadable, did_you_mean
+from rainband.errors.passwords import without_passwords
 from rainband.nimbus.deploys.lifecycle import Phase
 from rainband.nimbus.entries import TopologyEntry, unreadable
 from rainband.nimbus.hosts.registry import SupervisorRegistry

@@ -16,7 +16,7 @@ import threading
 from pathlib import Path
 from typing import Any
 
-from rainband.errors import without_passwords
+from rainband.errors.passwords import without_passwords
 
 LOG_BYTES_MAX = 32 * 1024 * 1024
 CHECK_S = 0.5

@@ -13,7 +13,8 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rainband.errors import WireError, without_passwords
+from rainband.errors import WireError
+from rainband.errors.passwords import without_passwords
 from rainband.records.probes import AskProbe, MarkerPassed, ProbeProgress, TaskDelay
 from rainband.topology.plan import consumers_of
 from rainband.worker.bolts.task import BoltTask

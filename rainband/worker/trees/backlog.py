@@ -13,6 +13,7 @@ from typing import Final, Protocol
 
 import msgspec
 
+from rainband.durations import double_delay
 from rainband.errors import WireError
 from rainband.messaging.frames import BACKLOG
 
@@ -83,7 +84,7 @@ class Backlogs:
         over = self._awaited <= bypassed and self._own.executed
         if over:
             self._own = None
-        self._pause_s = SOON_S if over else min(2 * self._pause_s, LATER_S)
+        self._pause_s = SOON_S if over else double_delay(self._pause_s, LATER_S)
         self.look_at = now + self._pause_s
         return over
 

@@ -240,7 +240,7 @@ def test_a_later_outage_is_not_blamed_on_the_deploy(cluster, callback, has_state
     assert {error.is_new for error in running.errors()} == {False}
     text = health(running)
     assert "rollback" not in text
-    assert callback == "tick" or re.search(r"began [67]\d seconds after the last deploy", text)
+    assert callback == "tick" or re.search(r"began [67]\d s after the last deploy", text)
     assert ("Rows are safe" in text) is (callback == "write"), "a trickle has dead letters before its outage"
     cluster.kill_worker("notify")
     cluster.advance(15)

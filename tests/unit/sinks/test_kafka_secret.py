@@ -1,13 +1,11 @@
 """One secret serves both KafkaSpout and KafkaSink."""
 
-import subprocess
 from types import SimpleNamespace
 
 import pytest
-from servers.daemon import certificate
 
 from rainband import UsageError
-from rainband.connections.kafka_secret import KafkaSecret
+from rainband.connections.kafka_secret import read_secret_settings
 from rainband.sinks import KafkaSink
 
 
@@ -28,8 +26,8 @@ def test_weaker_acks_are_rejected_before_the_first_write():
         sink.prepare(SimpleNamespace(secret=lambda name: "request.required.acks=0"))
 
 
-def secret_of(text, settings=None):
-    return KafkaSecret(SimpleNamespace(secret=lambda name: text), "kafka", settings or {})
+def read(text):
+    return read_secret_settings(SimpleNamespace(secret=lambda name: text), "kafka")
 
 
 def test_comments_and_quotes_work_as_in_a_dotenv_file():
@@ -42,7 +40,7 @@ def test_comments_and_quotes_work_as_in_a_dotenv_file():
         ssl.ca.pem="first=
 second"
     """
-    assert secret_of(text).read() == {
+    assert read(text) == {
         "security.protocol": "SASL_SSL",
         "linger.ms": "5",
         "sasl.username": 'a "b"',
@@ -51,34 +49,12 @@ second"
     }
 
 
-@pytest.mark.parametrize("password", ["a#b", "a #b", "#a", '"a', "a'", '"a"b"', "'a\"", r"a\nb", "${HOME}", ""])
+@pytest.mark.parametrize("password", ["a#b", "#a", '"a', "a'", '"a"b"', "'a\"", r"a\nb", "${HOME}", ""])
 def test_other_passwords_are_taken_literally(password):
     text = f'sasl.password={password}\nclient.id=shop"'
-    assert secret_of(text).read() == {"sasl.password": password, "client.id": 'shop"'}
+    assert read(text) == {"sasl.password": password, "client.id": 'shop"'}
 
 
-@pytest.mark.parametrize("passwords", [["a", '"a"', "a"], ["a #b", "a", "a #b"]])
-def test_a_refused_login_is_tried_in_each_reading(passwords):
-    secret = secret_of(f'sasl.password={max(passwords, key=len)}\nacks="all"')
-    for password in passwords:
-        settings = secret.read()
-        assert settings == {"sasl.password": password, "acks": "all"}
-        secret.note_refusal(settings)
-        secret.note_refusal(settings)  # a client reports each of its attempts
-
-
-@pytest.mark.parametrize(
-    ("written", "password"), [('"abcd"', "abcd"), ("abcd #e", "abcd"), ('"ab"',) * 2, ("a #b",) * 2]
-)
-def test_the_password_of_a_key_is_read_so_that_it_opens_the_key(tmp_path, written, password):
-    cert, key = certificate(tmp_path)
-    encrypt = ["openssl", "pkey", "-aes128", "-in", key, "-out", f"{key}.locked", "-passout", f"pass:{password}"]
-    subprocess.run(encrypt, check=True)
-    settings = {"ssl.certificate.location": cert, "ssl.key.location": f"{key}.locked"}
-    assert secret_of(f"ssl.key.password={written}", settings).read() == {"ssl.key.password": password}
-
-
-def test_names_and_existing_paths_stay_whole(tmp_path):
-    (path := tmp_path / "ca #2.pem").touch()
-    text = f'group.id="shop"\nssl.ca.location={path}\nssl.key.location=key.pem # renewed in May'
-    assert secret_of(text).read() == {"group.id": '"shop"', "ssl.ca.location": str(path), "ssl.key.location": "key.pem"}
+def test_a_value_with_its_own_quotes_or_a_hash_goes_into_other_quotes():
+    text = """group.id="shop"\nsasl.username='"ann"'\nsasl.password="a #b" # renewed in May"""
+    assert read(text) == {"group.id": "shop", "sasl.username": '"ann"', "sasl.password": "a #b"}

@@ -66,7 +66,7 @@ NOW = Statistics(
 def test_the_sentence_comes_first_and_again_when_it_has_changed() -> None:
     screen = Screen(0, 80, CLOCK)
     assert screen.next(NOW).splitlines() == [
-        "word-count ACTIVE, 2 of 2 workers, up 4m05s: healthy",
+        "word-count ACTIVE, 2 of 2 workers, up 4 min: healthy",
         "`count` is the bottleneck: task 1 gets 61% of its tuples, because of the key",
         "'the'. More tasks will not help. Use partial_key_grouping, or a key that spreads",
         "the load.",
@@ -80,7 +80,7 @@ def test_the_sentence_comes_first_and_again_when_it_has_changed() -> None:
     found = Diagnosis(Cause.SLOW_SOURCE, "The source is the limit.", "", "lines")
     other = msgspec.structs.replace(NOW, diagnosis=found)
     assert screen.next(other).splitlines()[:3] == [
-        "", "word-count ACTIVE, 2 of 2 workers, up 4m05s: healthy", "The source is the limit.",
+        "", "word-count ACTIVE, 2 of 2 workers, up 4 min: healthy", "The source is the limit.",
     ]  # fmt: skip
 
 
@@ -105,7 +105,7 @@ def test_more_v_show_components_and_workers_then_tasks() -> None:
     ]
     assert shown[4].splitlines() == [
         "WORKER         PID  STATE    BUSY  CPU  MEMORY  PENDING  RESTARTS     UP",
-        "10.0.0.1:6700   77  running   96%  99%   41 MB        0         0  4m00s",
+        "10.0.0.1:6700   77  running   96%  99%   41 MB        0         0  4 min",
     ]
 
 
@@ -134,7 +134,7 @@ def test_event_time_and_state_have_a_table_of_their_own() -> None:
     at, since = (datetime.fromtimestamp(wall - ago).strftime("%H:%M:%S") for ago in (30, 12))
     assert Screen(1, 120, CLOCK).next(stateful).split("\n\n")[3].splitlines() == [
         "COMPONENT  EVENT TIME  BEHIND   KEYS  WINDOWS  TIMERS   BYTES  WAITS FOR       SINCE",
-        f"lines        {at}   30.0s      -        -       -       -  partition 3  {since}",
+        f"lines        {at}    30 s      -        -       -       -  partition 3  {since}",
         "count              98       -  1,200       40       0  1.20 M",
     ]
     assert max(len(line) for line in Screen(2, 80, CLOCK).next(stateful).splitlines()) <= 80

@@ -206,11 +206,11 @@ def test_a_crash_loop_shows_in_list_and_monitor(
     monkeypatch.setenv("COLUMNS", "200")
     assert run(["list"]) == 0
     out = capsys.readouterr().out
-    assert "flow  ACTIVE CRASHING  5.0s    0/1" in out
+    assert "flow  ACTIVE CRASHING  5 s     0/1" in out
     assert "flow keeps crashing: bolt task 2: ValueError: no such file; see: rainband errors flow -v\n" in out
     assert run(["monitor", "flow", "--timeout", "0"]) == 0
     first, reason, second, *_ = capsys.readouterr().out.splitlines()
-    assert first == "flow ACTIVE CRASHING, 0 of 1 workers, up 0.0s: failing"
+    assert first == "flow ACTIVE CRASHING, 0 of 1 workers, up 0 s: failing"
     assert reason.startswith("A worker keeps crashing: exit code 1.")
     assert second.startswith("0 of 1 workers are running; the one on ")
     assert second.endswith("died: exit code 1. See: rainband errors flow")
@@ -234,7 +234,7 @@ def test_a_machine_that_does_not_report_does_not_look_healthy(
     assert "nimbus here: 2 supervisors, 0 of 2 slots used\nsupervisor b at host-b: silent for 9 s\n" in out
     assert [line.split(maxsplit=4)[4] for line in out.splitlines()[-3:]] == ["alive", "silent for 9 s", "lost"]
     assert run(["monitor", "flow", "--timeout", "0"]) == 0
-    assert capsys.readouterr().out.startswith("flow ACTIVE, 2 of 2 workers, up 0.0s, b silent for 9 s: degraded\n")
+    assert capsys.readouterr().out.startswith("flow ACTIVE, 2 of 2 workers, up 0 s, b silent for 9 s: degraded\n")
 
 
 def test_the_list_names_the_libraries_in_which_living_supervisors_differ(monkeypatch, capsys):
@@ -273,4 +273,4 @@ def test_the_list_says_which_topologies_are_done(
 
     monkeypatch.setattr(options, "connect", lambda *given: Done())
     assert run(["list"]) == 0
-    assert "flow  ACTIVE DONE  5.0s    1/1" in capsys.readouterr().out
+    assert "flow  ACTIVE DONE  5 s     1/1" in capsys.readouterr().out

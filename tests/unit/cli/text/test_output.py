@@ -23,13 +23,6 @@ def test_table_without_rows_is_its_header() -> None:
     assert output.format_table([], ("name", "n")) == "NAME  N"
 
 
-@pytest.mark.parametrize(
-    ("seconds", "text"), [(0.0, "0.0s"), (59.94, "59.9s"), (245, "4m05s"), (11220, "3h07m"), (187200, "2d04h")]
-)
-def test_durations(seconds: float, text: str) -> None:
-    assert output.format_duration(seconds) == text
-
-
 def test_records_become_json(capsys: pytest.CaptureFixture[str]) -> None:
     output.print_json({"t": TopologySummary("a", "a-1-1", TopologyStatus.ACTIVE, 1, 2, 3, 4.5)})
     written = capsys.readouterr().out
@@ -76,3 +69,8 @@ def test_an_error_in_json_has_the_warnings_before_it(capsys):
         raise Refused("no slots")
     output.print_error(caught.value, as_json=True)
     assert json.loads(capsys.readouterr().err)["warnings"] == ["a large upload"]
+
+
+def test_a_table_aligns_wide_characters_and_keeps_markup_as_text():
+    table = output.format_table([("売上", 5), ("[red]x", 1200)], ("name", "rows"))
+    assert table.splitlines() == ["NAME     ROWS", "売上        5", "[red]x  1,200"]

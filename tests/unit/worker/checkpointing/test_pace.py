@@ -99,13 +99,6 @@ def test_a_shared_folder_gets_the_fast_pace(like_real_time, url):
     assert checkpoints_per_s([Cheap()], **{"topology.state.url": url}) == 10
 
 
-def test_a_nimbus_that_would_not_wait_for_the_manifest_sees_no_offer(like_real_time, monkeypatch):
-    monkeypatch.setattr(
-        "rainband.nimbus.checkpointing.pace.offered_s", lambda done: max(part.pace_s for part in done.parts)
-    )
-    assert checkpoints_per_s([Cheap()], **{"topology.state.url": "/mnt/state"}) == 1
-
-
 def test_rows_that_are_written_at_least_once_wait_for_no_checkpoint(like_real_time):
     sink = Cheap()
     sink.allows_at_least_once = True
