@@ -21,7 +21,7 @@ from random import Random
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "tests"))
 
 from kit import arrow_json as kit
-from rainband.formats import Fields, JoinedLines
+from rainband.formats import Fields, JoinedLines, nested_keys
 from rainband.formats.arrow_json import scanning, writing
 
 SANITIZERS = ("-g", "-O1", "-fsanitize=address,undefined", "-fno-sanitize-recover=all")
@@ -32,7 +32,7 @@ def scan(kind: str, records: list[bytes]) -> scanning.Scanned:
     """Scan the records as messages, each of which has its own memory, and check that lines give the same."""
     scanner = kit.get_decoder(kind).scanner
     lines = JoinedLines(b"\n".join([*records, b""]))
-    scan_parts = partial(scanner.scan, allows_other_keys=True, others_max=len(records), spellings=kit.SPELLINGS)
+    scan_parts = partial(scanner.scan, allows_other_keys=True, others_max=len(records), spellings={(): kit.SPELLINGS})
     scanned = scan_parts([records])
     assert scan_parts([lines]) == scanned
     assert len(scanned.table) + len(scanned.others) == len(records)
@@ -52,10 +52,14 @@ def check_damaged_records(random: Random, kind: str) -> None:
     scanned = scan(kind, records)
     taken = [records[index] for index in sorted(set(range(len(records))).difference(scanned.others))]
     objects = [json.loads(record.decode()) for record in taken]
+    for record in records:  # singly, because one broken key leaves a whole batch to Python
+        nested_keys.list_all_keys([record])
+    assert nested_keys.list_all_keys(taken) >= set().union(*objects)
     # The spellings that it has not been given are not the scanner's concern.
     decoder = kit.get_decoder(kind)
     known_keys = {*decoder.schema.names, *kit.SPELLINGS}
-    if not any(Fields(decoder.schema.names).places_in(list(set().union(*objects) - known_keys))):
+    has_other_spelling = any(Fields(decoder.schema.names).places_in(list(set().union(*objects) - known_keys)))
+    if not has_other_spelling and not any(map(decoder.scanner._find_missed_nested_keys, scanned.nested_keys)):
         table, errors = decoder.of_rows(kit.make_block(decoder, taken).decode())
         assert not errors, errors
         assert kit.describe_rows(table) == kit.describe_rows(scanned.table), taken
@@ -102,6 +106,7 @@ def fuzz(directory: str, minutes: float, seed: int) -> None:
     logging.disable()
     sys.path.insert(0, directory)
     scanning.scan_records = importlib.import_module("scanner").scan_records
+    nested_keys.list_keys = importlib.import_module("scanner").list_keys
     writing.write_lines = importlib.import_module("writer").write_lines
     random = Random(seed)
     check_extremes()
@@ -109,6 +114,7 @@ def fuzz(directory: str, minutes: float, seed: int) -> None:
         records = [kit.join_members(random, kit.draw_members(random, kind)) for _ in range(300)]
         parts = (tuple(records), b"{\n" * 20)
         check_failed_allocations(scanning.scan_records, kit.get_decoder(kind).scanner.plan, parts, True, 20)
+    check_failed_allocations(nested_keys.list_keys, tuple(records))
     check_failed_allocations(writing.write_lines, (writing.Column(writing.Kind.INTEGER, b"{", bytes(8000)),), 1000)
     deadline = time.monotonic() + 60 * minutes
     rounds = 0

@@ -5,19 +5,14 @@ from __future__ import annotations
 import json
 import math
 from collections.abc import Sequence
-from contextlib import suppress
+from datetime import UTC, datetime
+from decimal import Decimal
 from typing import Any
 
-from rainband import Tuple
 from rainband.formats import text_of
 
 CONTAINERS = (list, tuple, dict, set, frozenset)
-SAMPLED_ROWS = 100  # of each batch
-SAMPLED_KEYS = 10_000
-TWO_SPELLINGS = (
-    "the key '{name}' is stored as JSON text, so the equal keys {one} and {other} are two rows. Give each part of the "
-    "key a field of its own, or convert it to one type"
-)
+WHOLE_DIGITS_MAX = 400  # more than any float has. An int of 1e999999999 would fill the memory
 
 
 def field_names(given: Sequence[str]) -> tuple[str, ...]:
@@ -51,32 +46,26 @@ def _with_text(value: Any) -> Any:
     return str(value) if isinstance(value, float) and not math.isfinite(value) else value
 
 
-class SpellingWatch:
-    """Looks for equal keys that are stored as different JSON, such as ("tea", 2) and ("tea", 2.0), in a sample."""
-
-    def __init__(self, key: Sequence[str]) -> None:
-        self.key = key
-        self.texts: dict[object, str] = {}
-        self.has_found = False
-
-    def notice(self, tups: Sequence[Tuple]) -> str:
-        """What to tell the user about these rows, once. Otherwise ''."""
-        names = [name for name in self.key if tups and isinstance(tups[0][name], CONTAINERS)]
-        for tup in tups[:SAMPLED_ROWS] if names and not self.has_found else ():
-            for name in names:
-                with suppress(TypeError, ValueError):  # a key that cannot be written is a dead letter
-                    equal, text = (name, _hashable(tup[name])), key_json(tup[name])
-                    if len(self.texts) < SAMPLED_KEYS:
-                        self.texts.setdefault(equal, text)
-                    if (other := self.texts.get(equal, text)) != text:
-                        self.has_found = True
-                        return TWO_SPELLINGS.format(name=name, one=other[:80], other=text[:80])
-        return ""
-
-
-def _hashable(value: Any) -> object:
+def normalize_key(value: Any) -> Any:
+    """Return the one form of all keys that equal this one, such as ("tea", 2) for ("tea", 2.0)."""
     if isinstance(value, dict):
-        return frozenset([(name, _hashable(item)) for name, item in value.items()])
-    if isinstance(value, (list, tuple)):
-        return tuple(map(_hashable, value))
-    return frozenset(value) if isinstance(value, set) else value
+        names = sorted(value, key=str)
+        return {normalize_key(name): normalize_key(value[name]) for name in names}
+    if isinstance(value, CONTAINERS):
+        if set(map(type, value)) <= {str, int}:
+            return value
+        items = map(normalize_key, value)
+        return frozenset(items) if isinstance(value, (set, frozenset)) else tuple(items)
+    if isinstance(value, float) and value.is_integer():
+        return int(value)
+    if isinstance(value, Decimal) and value.is_finite() and abs(value.adjusted()) < WHOLE_DIGITS_MAX:
+        return _normalize_decimal(value)
+    if isinstance(value, datetime) and value.utcoffset():
+        return value.astimezone(UTC)
+    return value
+
+
+def _normalize_decimal(value: Decimal) -> int | float | str:
+    if value == int(value):
+        return int(value)
+    return float(value) if Decimal.from_float(float(value)) == value else f"{value:f}".rstrip("0")

@@ -469,14 +469,15 @@ def test_a_transaction_defers_constraints_and_still_finds_the_row_that_breaks_on
     assert db.run("SELECT id FROM {t}a UNION ALL SELECT id FROM {t}b ORDER BY 1") == [(1,), (1,), (3,), (3,)]
 
 
-@on("sqlite")
-def test_equal_keys_that_are_spelled_differently_get_one_notice(db):
-    notices, sink = [], db.sink(key=["id"])
-    with writing(sink) as write:
-        sink._SqlSink__context.report_notice = notices.append
-        for price in (2, 3.0, 2.0, 3):
-            write("id n", [(("tea", price), 1)])
-    assert ['["tea", 2] and ["tea", 2.0] are two rows' in notice for notice in notices] == [True]
+@on("sqlite", "postgres", "mariadb")
+def test_equal_keys_are_one_row_and_a_stored_spelling_stays(db):
+    db.run("CREATE TABLE {t} (id VARCHAR(99) PRIMARY KEY, n INT)", """INSERT INTO {t} VALUES ('["old", 2.0]', 0)""")
+    keys = [("tea", 2.0), ["tea", Decimal("2.00")], ("tea", 2), ("old", 2.0), {"b": 1, "a": 2.5}]
+    with writing(db.sink(key=["id"])) as write:
+        for number, key in enumerate(keys):
+            write("id n", [(key, number)])
+        write("id n", [({"b": 1.0, "a": 2.5}, 5), ({"a": Decimal("2.50"), "b": 1}, 6)])
+    assert db.run("SELECT * FROM {t} ORDER BY n") == [('["tea", 2]', 2), ('["old", 2.0]', 3), ('{"a": 2.5, "b": 1}', 6)]
 
 
 @on("postgres")

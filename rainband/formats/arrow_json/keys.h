@@ -183,13 +183,19 @@ static Cursor read_unexpected_key(Keys *keys, Cursor start, Cursor end, Py_ssize
     return at;
 }
 
-/* Read a key and its colon. `number` is that of the previous key, or OBJECT_START, and becomes that of this one. */
-static inline Cursor read_key(Keys *keys, Cursor at, Cursor end, Py_ssize_t *number) {
+/* Do what `read_key` does, but only for the key that has followed the previous one before. */
+static inline Cursor read_expected_key(const Keys *keys, Cursor at, Cursor end, Py_ssize_t *number) {
     Py_ssize_t expected = get_key(keys, *number)->successor;
     const Key *key = get_key(keys, expected);
-    if (expected != OBJECT_START && key->size <= end - at && are_equal(at, key->text, key->size)) {
-        *number = expected;
-        return at + key->size;
+    if (expected == OBJECT_START || key->size > end - at || !are_equal(at, key->text, key->size)) {
+        return NULL;
     }
-    return read_unexpected_key(keys, at, end, number);
+    *number = expected;
+    return at + key->size;
+}
+
+/* Read a key and its colon. `number` is that of the previous key, or OBJECT_START, and becomes that of this one. */
+static inline Cursor read_key(Keys *keys, Cursor at, Cursor end, Py_ssize_t *number) {
+    Cursor next = read_expected_key(keys, at, end, number);
+    return next != NULL ? next : read_unexpected_key(keys, at, end, number);
 }

@@ -7,8 +7,14 @@ def scan_records(
 ) -> list[Any]:
     """Read the plain records of `parts`. Each part is either complete lines, or a tuple of messages.
 
-    Returns `[rows, unread_keys, others]`. `rows` is a struct column, and each column is
-    `[validity, offsets, values, *children]`. `unread_keys` has the top-level keys that the plan lacks, each followed by
-    the byte 0xFF. `others` has the indexes of the records that are not plain. If there are more than `others_max`, the
-    scan stops early, and `rows` is None.
+    Returns `[unread_keys, rows, others]`. `unread_keys` has the top-level keys that the plan lacks, each followed by
+    the byte 0xFF. `rows` is a struct column, and each column is `[validity, offsets, values, unread_keys, *children]`,
+    where only nested structs have keys. `others` has the indexes of the records that are not plain. If there are more
+    than `others_max`, the scan stops early, and `rows` is None.
+    """
+
+def list_keys(records: tuple[object, ...], /) -> bytes | None:
+    """List the keys of JSON texts at every depth, each followed by the byte 0xFF. It checks nothing else.
+
+    Returns None if a record is not `bytes`, or a key is not plain.
     """

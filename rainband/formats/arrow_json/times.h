@@ -24,6 +24,7 @@ static const int64_t MICROS_PER_SECOND = 1000000;
 static const int64_t MICROS_PER_MINUTE = INT64_C(60000000);
 static const int64_t MICROS_PER_DAY = INT64_C(86400000000);
 static const double EPOCH_SECONDS_MAX = 1e10; /* the year 2286. Only Python decides what a larger number means */
+static const double FRACTION_SECONDS_MAX = 8e9; /* the year 2223. Soon after, a double no longer holds microseconds */
 
 static inline bool is_leap_year(int year) {
     return year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
@@ -137,6 +138,9 @@ static inline Cursor read_epoch_time(Cursor at, int ticks_per_second, int64_t *m
         return NULL;
     }
     int64_t whole = (int64_t)seconds;
+    if (fabs(seconds) >= FRACTION_SECONDS_MAX && seconds != (double)whole) {
+        return NULL;
+    }
     *micros = whole * MICROS_PER_SECOND + (int64_t)rint((seconds - (double)whole) * (double)MICROS_PER_SECOND);
     return at;
 }

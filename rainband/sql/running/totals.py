@@ -13,10 +13,11 @@ import numpy as np
 import pyarrow as pa
 
 from rainband import MapState, State, Tuple
+from rainband.sql.decimals import EXACT
 from rainband.sql.plan import DUE, GROUP, LAST
 from rainband.sql.running.groups import has_float_key, spellings, unsigned
 from rainband.sql.running.hold import StageBolt, StageOperator
-from rainband.sql.running.tables import EXACT, SLICED_ROWS, UNFIT, Arrow, combined, with_column
+from rainband.sql.running.tables import SLICED_ROWS, UNFIT, Arrow, combined, with_column
 
 
 def merged(merge: str, total: Any, value: Any) -> Any:

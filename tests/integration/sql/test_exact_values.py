@@ -2,8 +2,6 @@
 
 from datetime import timedelta
 
-import pyarrow as pa
-import pyarrow.parquet
 import pytest
 
 from kit.changes import into_sqlite, stored
@@ -66,27 +64,10 @@ def test_both_zeros_have_one_session(tmp_path, cluster, monkeypatch, is_upgraded
     assert written() == [(3,)]
 
 
-@pytest.mark.parametrize(("price", "is_rounded"), [(0.0004, True), (0.004, False)])
-@pytest.mark.parametrize("name", ["a.csv", "a.jsonl", "a.parquet", "nested.jsonl", "nested.parquet"])
-def test_a_rounded_decimal_is_reported(tmp_path, name, price, is_rounded):
-    path, is_nested = tmp_path / name, name.startswith("nested")
-    rows = [{"id": 1, "price": {"net": [price]} if is_nested else price}]
-    if path.suffix == ".parquet":
-        pyarrow.parquet.write_table(pa.Table.from_pylist(rows), path)
-    elif path.suffix == ".csv":
-        path.write_text(f"id,price\n1,{price}\n")
-    else:
-        append(path, rows)
-    kind = "STRUCT(net DECIMAL[])" if is_nested else "DECIMAL"
-    result = run(f"CREATE TABLE a (id INT, price {kind}) WITH (connector = 'file', path = '{path}'); FROM a")
-    assert len(result.rows) == 1
-    assert ("column price have more decimals" in result.statistics.components["a"].degraded) == is_rounded
-
-
 def test_an_interval_may_have_months(tmp_path):
     spans = ["1 year 2 mons", "-1 mons +2 days 03:00:00", "PT90M", 60, None, "soon"]
     script = table(tmp_path, "a", [{"span": span} for span in spans], columns="span INTERVAL", delay_s=None)
-    result = run(script + "SELECT (TIMESTAMP '2024-03-31' + span)::TEXT, span FROM a")
+    result = run(script + "SELECT (TIMESTAMP '2024-03-31' + span)::TEXT, if(month(span) = 0, span, NULL) FROM a")
     ends = ["2025-05-31 00:00:00", "2024-03-02 03:00:00", "2024-03-31 01:30:00", "2024-03-31 00:01:00", None]
     assert ([row[0] for row in result.rows], result.rows[2][1]) == (ends, timedelta(minutes=90))
     assert ["1 month 2 days" in letter.error for letter in result.dead] == [True]

@@ -6,7 +6,7 @@ from datetime import datetime
 
 import pytest
 
-from kit.queries import cluster_to_kill_in, outcome, run, table, topology_of
+from kit.queries import run, table
 
 pytestmark = pytest.mark.slow
 HOUR = 3600 * 10**6
@@ -113,18 +113,14 @@ def test_infinite_times_can_be_compared_with_infinity_and_be_keys(tmp_path):
     assert sorted(result.rows) == [(0, True, True, True, datetime.max), (1, False, False, False, datetime.max)]
 
 
-def test_a_time_without_a_schema_counts_as_seconds_with_a_notice(tmp_path):
-    times = [None, 1_700_000_000, 86_400_000, 1_700_000_000_000_000]
-    events = [{"op": "c", "after": {"id": key, "t": value, "text": "2024-01-01"}} for key, value in enumerate(times)]
-    columns = "id INT PRIMARY KEY, t TIMESTAMP, text TIMESTAMP"
+def test_a_time_without_a_schema_is_a_dead_letter_if_it_is_a_number(tmp_path):
+    times = [None, "2024-01-01T00:00:00Z", 86_400_000, 1_700_000_000_000_000]
+    events = [{"op": "c", "after": {"id": key, "t": value, "days": {"due": 1}}} for key, value in enumerate(times)]
+    columns = "id INT PRIMARY KEY, t TIMESTAMP, days STRUCT(due DATE)"
     script = table(tmp_path, "a", events, columns=columns, delay_s=None, format="debezium")
-    with cluster_to_kill_in() as cluster:
-        running = cluster.submit(topology_of(script + "SELECT id, year(t) FROM a"))
-        running.wait_drained(30)
-        result = outcome(running)
-        notices = re.findall(r"column (\w+) count as seconds", " ".join([each.error for each in running.errors()]))
-    assert (sorted(result.rows), notices) == ([(0, None), (1, 2023), (2, 1972)], ["t"])
-    assert ["AS make_timestamp(t)" in letter.error for letter in result.dead] == [True]
+    result = run(script + "SELECT id, year(t), days.due::TEXT FROM a")
+    assert sorted(result.rows) == [(0, None, "1970-01-02"), (1, 2024, "1970-01-02")]
+    assert ["schemas.enable=true" in letter.error for letter in result.dead] == [True, True]
 
 
 @pytest.mark.parametrize("per_second", [10**3, 10**6, 10**9])

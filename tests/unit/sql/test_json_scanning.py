@@ -1,7 +1,8 @@
 """A JSON record gives the same row, dead letter and notice, whichever decoder its neighbours cause to be used."""
 
 import json
-from datetime import date, datetime
+import pickle
+from datetime import date, datetime, timedelta
 from decimal import Decimal
 from random import Random
 from uuid import UUID
@@ -25,7 +26,8 @@ from rainband.formats.arrow_json import scanning
 from rainband.formats.converting import Converter, list_time_units
 from rainband.sources import Block
 from rainband.sql import Query
-from rainband.sql.connectors import model_of
+from rainband.sql.connectors import has_day_numbers, model_of
+from rainband.sql.plan import Table
 
 needs_scanner = pytest.mark.skipif(scanning.scan_records is None, reason="the scanner is not compiled")
 PLAIN = b'{"id":1}'
@@ -102,8 +104,8 @@ def test_the_scanner_lists_the_other_records_and_the_unread_keys():
         ("STRUCT(seen TIMESTAMP)", '{"seen":"0000-05-01T10:00:00"}', REFUSED),
         ("STRUCT(seen TIMESTAMP)", '{"seen":1777629600000000000}', REFUSED),
         ("STRUCT(due DATE)", '{"due":20260304}', REFUSED),
-        ("DATE[]", "[260304]", REFUSED),
-        ("DATE[]", "[20516, 2932896, -1]", [date(2026, 3, 4), date.max, date(1969, 12, 31)]),
+        ("STRUCT(built DATE)", '{"built":2026}', REFUSED),
+        ("DATE[]", "[20516, 2932896, -1]", REFUSED),
         ("DATE[]", "[-719163]", REFUSED),
         ("DATE", "20516", REFUSED),
         ("DATE[]", '["2026-03-04"]', [date(2026, 3, 4)]),
@@ -114,6 +116,16 @@ def test_the_scanner_lists_the_other_records_and_the_unread_keys():
         ("MAP(VARCHAR, BIGINT)", '{"a":1,"b":2,"\\u0061":3}', [("a", 3), ("b", 2)]),
         ("TIMESTAMP", "1777629600.1234567", datetime(2026, 5, 1, 10, 0, 0, 123457)),
         ("TIMESTAMP", "1777629600000", REFUSED),
+        ("TIMESTAMP", "9999999999", datetime(2286, 11, 20, 17, 46, 39)),
+        ("TIMESTAMP[]", "[253402300799.999]", [datetime(9999, 12, 31, 23, 59, 59, 999000)]),
+        ("STRUCT(zip_code INT)", '{"zipCode":1}', {"zip_code": 1}),
+        ("STRUCT(zip_code INT)", '{"zip\\u0043ode" :1}', {"zip_code": 1}),
+        ("STRUCT(zip_code INT)", '{"zipCode":1,"zip_code":null}', {"zip_code": None}),
+        ("STRUCT(zip_code INT)", '{"zipCode":1,"ZipCode":2}', REFUSED),
+        ("STRUCT(a_b INT, aB INT)", '{"aB":2}', {"a_b": None, "aB": 2}),
+        ("STRUCT(id INT)[]", '[{"id":1},{"_id":2}]', [{"id": 1}, {"id": 2}]),
+        ("STRUCT(net_sum DECIMAL(4,1))", '{"netSum":1.5}', {"net_sum": Decimal("1.5")}),
+        ("MAP(VARCHAR, STRUCT(zip_code INT))", '{"zipCode":{"Zip Code":1}}', [("zipCode", {"zip_code": 1})]),
         ("BIGINT", '"-17"', -17),
         ("BIGINT", '"17', REFUSED),
         ("UBIGINT", str(2**64), REFUSED),
@@ -156,16 +168,24 @@ def test_nanoseconds_do_not_depend_on_neighbours(other_kind, kind, form, text, n
         assert (seen[0] if kind.endswith("]") else seen).value == nanoseconds
 
 
-@pytest.mark.parametrize("neighbours", NEIGHBOURS)
-@pytest.mark.parametrize(("due", "notice_count"), [("2026", 1), ('"2026-03-04"', 0), ("null", 0), ("20260304", 0)])
-def test_a_nested_date_that_counts_days_gets_one_notice(neighbours, due, notice_count):
-    decoder = make_decoder({"id": "BIGINT", "invoice": "STRUCT(due DATE)", "reminders": "DATE[]"})
-    record = f'{{"id":2,"invoice":{{"due":{due}}},"reminders":[]}}'.encode()
-    for _ in range(2):
-        decoder.decode([make_block(decoder, [record, *NEIGHBOURS[neighbours]])])
-    notices = decoder.maker.take_notices()
-    assert len(notices) == notice_count
-    assert all(notice.startswith("column 'invoice' has numbers in a nested DATE") for notice in notices)
+def test_a_running_job_of_the_previous_release_still_reads_day_numbers():
+    table = Table("events", {"days": "DATE[]"}, "file")
+    assert not has_day_numbers(pickle.loads(pickle.dumps(table)))
+    del table.takes_day_numbers
+    assert has_day_numbers(pickle.loads(pickle.dumps(table)))
+    decoder = make_decoder({"days": "DATE[]"}, takes_day_numbers=True)
+    rows, bad = decoder.decode([make_block(decoder, [b'{"days":[20516,2932896]}', b'{"days":[260304]}'])])
+    assert (rows["days"].to_pylist(), len(bad)) == ([[date(2026, 3, 4), date.max]], 1)
+
+
+@pytest.mark.parametrize("number", ["253402300799999", '"253402300799999"', "253402300799999.0", "9000000000999"])
+def test_far_milliseconds_are_exact_at_every_depth(number):
+    decoder = make_decoder({"id": "BIGINT", "until": "TIMESTAMP", "price": "STRUCT(until TIMESTAMP)"}, times="ms")
+    record = f'{{"until":{number},"price":{{"until":{number}}}}}'.encode()
+    expected = datetime(1970, 1, 1) + timedelta(milliseconds=int(Decimal(number.strip('"'))))
+    for neighbours in NEIGHBOURS.values():
+        table, _ = decoder.decode([make_block(decoder, [record, *neighbours], times="ms")])
+        assert table.to_pylist()[0] == {"id": None, "until": expected, "price": {"until": expected}}
 
 
 def test_a_time_beyond_the_range_of_nanoseconds_is_shown_as_text():
@@ -198,6 +218,14 @@ def test_the_scanner_learns_how_keys_are_spelled(records):
     assert rows == [{"order_id": 1, "note": "a"}, {"order_id": 2, "note": None}]
 
 
+@needs_scanner
+def test_the_scanner_learns_how_nested_keys_are_spelled():
+    decoder = make_decoder({"order_lines": "STRUCT(id INT, unit_price STRUCT(net_cents INT))[]"})
+    records = [{"orderLines": [{"id": 1, "_id": 9, "unitPrice": {"netCents": 3}}, {"id": 2}]}] * 8
+    lines = [{"id": 1, "unit_price": {"net_cents": 3}}, {"id": 2, "unit_price": None}]
+    assert decode_by_scanner(decoder, records) == [{"order_lines": lines}] * 8
+
+
 @pytest.mark.parametrize(
     ("record", "order_id"), [('{"orderId":1,"order_id":2}', 2), ('{"orderId":1,"OrderID":2,"note":"a"}', None)]
 )
@@ -223,12 +251,12 @@ def test_a_spelling_that_is_no_longer_needed_is_forgotten():
 
 
 @needs_scanner
-def test_only_a_column_of_its_own_has_the_unit_of_the_format():
+def test_the_scanner_reads_the_unit_of_the_format_at_every_depth():
     decoder = make_decoder({"seen": "TIMESTAMP", "earlier": "TIMESTAMP[]"}, times="ms")
-    rows = decode_by_scanner(decoder, [{"seen": 1777629600123, "earlier": [1777629600]}], times="ms")
+    rows = decode_by_scanner(decoder, [{"seen": 1777629600123, "earlier": [1777629600000]}], times="ms")
     assert rows == [{"seen": datetime(2026, 5, 1, 10, 0, 0, 123000), "earlier": [datetime(2026, 5, 1, 10)]}]
     random = Random(0)
-    milliseconds = [random.randrange(-(10**13), 10**13) + random.choice([0, random.random()]) for _ in range(500)]
+    milliseconds = [random.randrange(-8 * 10**12, 8 * 10**12) + random.choice([0, random.random()]) for _ in range(500)]
     decode_by_scanner(decoder, [{"seen": number} for number in milliseconds], times="ms")
 
 

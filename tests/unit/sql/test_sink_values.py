@@ -6,7 +6,7 @@ from decimal import Decimal
 
 import pytest
 
-from kit.queries import run, topology_of
+from kit.queries import run, table, topology_of
 from rainband import LocalCluster
 from rainband.formats import json_value, text_of
 from rainband.formats.intervals import parse_interval
@@ -88,15 +88,30 @@ def test_rare_nested_types_keep_their_parts(tmp_path):
     ]
 
 
-def test_a_users_own_sink_gets_the_usual_values_and_a_notice_about_months():
-    with LocalCluster(virtual_clock=True, record=True) as cluster:
-        running = cluster.submit(topology_of("SELECT '[1]'::JSON AS v, unnest([to_months(1), to_years(1)]) AS term"))
-        running.wait_until(lambda statistics: statistics.drained, 30)
-        rows = running.emitted("result-rows")
-        assert [(type(text), term) for text, term in rows] == [(str, timedelta(30)), (str, timedelta(360))]
-        assert ["'1 month' in the column term is passed on as 30 days" in each.error for each in running.errors()] == [
-            True
-        ]
+def test_a_users_own_sink_gets_the_usual_values_but_no_months(tmp_path):
+    terms = [{"term": "30 days"}, {"term": "1 month"}]
+    result = run(table(tmp_path, "a", terms, columns="term INTERVAL", delay_s=None) + "SELECT '[1]'::JSON, term FROM a")
+    assert [(type(text), term) for text, term in result.rows] == [(str, timedelta(30))]
+    assert ["Cast the column term to VARCHAR" in letter.error for letter in result.dead] == [True]
+
+
+@pytest.mark.parametrize(
+    ("options", "written"),
+    [
+        ("", ["2026-03-01 10:00:00.500000", "2026-03-01 10:00:00.123456780"]),
+        (", times = 'iso'", ["2026-03-01T10:00:00.500000", "2026-03-01T10:00:00.123456780"]),
+        (", times = 'ms'", [1772359200500]),
+    ],
+)
+def test_nanoseconds_are_written_or_dead_lettered(tmp_path, options, written):
+    ticks = [{"t": "2026-03-01T10:00:00.5"}, {"t": "2026-03-01T10:00:00.12345678"}]
+    script = table(tmp_path, "ticks", ticks, columns="t TIMESTAMP_NS", delay_s=None)
+    script += f"""CREATE TABLE out WITH (connector = 'file', path = '{tmp_path}/out', format = 'json'{options});
+        INSERT INTO out SELECT t, [t] AS nested, '10:00:00.000000001'::TIME_NS AS clock FROM ticks"""
+    result = run(script, workers=2)
+    rows = [json.loads(line) for file in tmp_path.glob("out/*.jsonl") for line in file.read_text().splitlines()]
+    assert rows == [{"t": each, "nested": [each], "clock": "10:00:00.000000001"} for each in written]
+    assert ["nanoseconds" in letter.error for letter in result.dead] == [True] * (2 - len(written))
 
 
 @pytest.mark.slow

@@ -216,12 +216,3 @@ def test_a_pause_gives_the_notice_that_waits_for_more_rows(ten_orders, monkeypat
         collect_pending_notices(running)
         (notice,) = running.errors()
     assert "nothing matches 'store_number'" in notice.error
-
-
-@pytest.mark.slow
-def test_malformed_text_in_a_json_column_gets_one_notice(tmp_path, monkeypatch, capsys):
-    monkeypatch.chdir(tmp_path)
-    (tmp_path / "users.csv").write_text('good,bad\n"{""plan"": 1}",{\'plan\': 1}\n"""gold""","{""plan"\n,\n')
-    assert run(["sql", "CREATE TABLE u (good JSON, bad JSON) WITH (connector='file', path='users.csv'); FROM u"]) == 0
-    (notice,) = capsys.readouterr().err.splitlines()
-    assert "column 'bad' has text that is not valid JSON" in notice
