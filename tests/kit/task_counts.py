@@ -4,12 +4,12 @@ A truck's rows are in order within one partition of the source, and no job depen
 result is right, whatever the number of tasks. The order of a plain sink's rows is not compared.
 """
 
-import logging
 import os
 from dataclasses import dataclass
 from random import Random
 
-from rainband import LocalCluster, Sink, State, StatefulBolt
+from kit.refusals import refusals_of
+from rainband import LocalCluster, Refused, Sink, State, StatefulBolt
 from rainband.nimbus.autoscaling.sizing import task_limits
 from rainband.sources import Reader, Source, SourceSpout
 from rainband.topology.plan import Plan
@@ -97,10 +97,12 @@ class History(StatefulBolt):
 @dataclass
 class Outcome:
     result: object
-    warnings: list
+    problems: list
 
 
-def about_order(texts):
+def order_problems(topology):
+    """Return what a submit says about the order of rows."""
+    texts = [*refusals_of(topology), *topology.warnings]
     return [text for text in texts if "overtake each other" in text or "out of order" in text]
 
 
@@ -119,15 +121,14 @@ def plan_of(running):
 
 
 def rebalance(running, executors):
-    """Return the warnings that the rebalance logs."""
-    records = []
-    log = logging.getLogger("rainband.deploy")
-    log.addFilter(records.append)
+    """Return the reason for which the rebalance is refused, as a list, which is empty if it is done."""
     try:
         running.rebalance(parallelism=executors)
-    finally:
-        log.removeFilter(records.append)
-    return [record.getMessage() for record in records]
+    except Refused as refusal:
+        if "overtake each other" not in str(refusal):
+            raise
+        return [str(refusal)]
+    return []
 
 
 def make_cluster(seed):
@@ -138,18 +139,20 @@ def run(topology, seed, executors=None):
     """Run a job that reads a `Log`. With `executors`, rebalance it after its first rows."""
     WRITTEN.clear()
     READABLE["rows"] = 0  # the other sources come first, because no order holds across sources
-    warnings = list(topology.warnings)
+    if refusals := refusals_of(topology):
+        return Outcome(None, refusals)
+    problems = order_problems(topology)
     with make_cluster(seed) as cluster:
         running = cluster.submit(topology)
         cluster.advance(0.3)
         if executors:
             READABLE["rows"] = 4
             cluster.advance(1)
-            warnings += rebalance(running, executors)
+            problems += rebalance(running, executors)
         READABLE["rows"] = None
         cluster.advance(1.5)  # cheaper than polling
         running.wait_drained(900)
         result = sorted(repr(sorted(row.items())) for row in WRITTEN.values())
         if "history" in topology.components:
             result += sorted(map(repr, running.scan("history")))
-    return Outcome(result, about_order(warnings))
+    return Outcome(result, problems)

@@ -175,7 +175,8 @@ class Grouping:
         hop_span = window.size - step if end.follows_clock else 0  # otherwise all windows are due at the end
         holding = Holding("group", meaning, (side,), release, period=step, hop_span=hop_span)
         times = {name: self.times[name] for name in BOUNDS if name in self.plain_keys and end.follows_clock}
-        return self._staged(holding, Schedule(f"{first} + {skipped(WATERMARK)}", end.due(last_end)), times)
+        schedule = Schedule(f"{first} + {skipped(WATERMARK)}", end.due(last_end), first_deadline=first)
+        return self._staged(holding, schedule, times)
 
     def _changing(self) -> Relation:
         if not self.sets and (totals := aggregated(self.rows, self.keys, self.calls)):

@@ -1,4 +1,4 @@
-"""Warnings about what a spout reads: fields without an order, times without a year, and the topology's own output."""
+"""Checks what a spout reads: fields without an order, times without a year, and the topology's own output."""
 
 from __future__ import annotations
 
@@ -19,6 +19,31 @@ if TYPE_CHECKING:
 YEAR_DIRECTIVES = frozenset("YyGcxDF")
 
 
+def find_input_problems(declaration: Declaration) -> Iterator[str]:
+    """Yield a problem for each spout whose rows would get wrong fields or times."""
+    for declared in declaration.components:
+        spout = declared.snapshot.original
+        if declared.kind != "spout":
+            continue
+        if getattr(spout, "_has_unordered_outputs", False):
+            yield f"spout '{declared.id}': outputs is a set, whose order differs from run to run. Write a list"
+        for format in _list_time_formats(spout):
+            if YEAR_DIRECTIVES.isdisjoint(re.findall("%[EO]?(.)", format)):
+                yield (
+                    f"spout '{declared.id}': the time format {format!r} has no year, so all times would be in 1900. "
+                    "Add the year to the data, and %Y to the format. Or read the time as text, and add its year in "
+                    "a function that you pass as event_time"
+                )
+
+
+def _list_time_formats(spout: Any) -> list[str]:
+    event_time = getattr(spout, "event_time", None)
+    while type(event_time) is partial and event_time.args:  # as streams wrap it
+        event_time = event_time.args[0]
+    formats = [event_time.format if isinstance(event_time, EventTime) else None, getattr(spout, "_time_format", None)]
+    return [format for format in dict.fromkeys(formats) if format]
+
+
 def warnings_of_inputs(declaration: Declaration) -> Iterator[str]:
     for declared in declaration.components:
         spout = declared.snapshot.original
@@ -29,20 +54,6 @@ def warnings_of_inputs(declaration: Declaration) -> Iterator[str]:
 
 def _find_slips(spout: Any, declaration: Declaration) -> Iterator[tuple[str, str]]:
     """The name and the text of each warning."""
-    if getattr(spout, "_has_unordered_outputs", False):
-        text = "outputs is a set, so its fields get another order in each run, and values may be swapped. Write a list"
-        yield "unordered-outputs", text
-    event_time = getattr(spout, "event_time", None)
-    while type(event_time) is partial and event_time.args:  # as streams wrap it
-        event_time = event_time.args[0]
-    formats = [event_time.format if isinstance(event_time, EventTime) else None, getattr(spout, "_time_format", None)]
-    for format in filter(None, dict.fromkeys(formats)):
-        if YEAR_DIRECTIVES.isdisjoint(re.findall("%[EO]?(.)", format)):
-            text = (
-                f"the time format {format!r} has no year, so all times are in 1900. Rows from February 29 are "
-                "dead-lettered, and those after New Year are late. Add the year to the data, and %Y to the format"
-            )
-            yield "no-year", text
     for declared in declaration.components if hasattr(spout, "_follows_output_of") else ():
         sink = declared.snapshot.original
         if isinstance(sink, Sink) and (place := spout._follows_output_of(sink)):

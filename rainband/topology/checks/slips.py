@@ -58,10 +58,15 @@ SPOUT_RETRIES = ("max_retries", *DELAYS)
 CALL_OPTIONS: tuple[str, ...] = (*RETRY_OPTIONS, CALL_TIMEOUT, ERRORS)
 
 
+def is_ignored(component: object, slip: str) -> bool:
+    """Whether the component names the slip in its `ignore_warnings`."""
+    ignored = getattr(component, "ignore_warnings", ())
+    return isinstance(ignored, str | tuple | list | set | frozenset) and slip in ignored
+
+
 def warning_for(component: object, slip: str, text: str) -> list[str]:
     """The warning, with how to silence it. Empty if the component has done so."""
-    ignored = getattr(component, "ignore_warnings", ())
-    if isinstance(ignored, str | tuple | list | set | frozenset) and slip in ignored:
+    if is_ignored(component, slip):
         return []
     return [f'{text}. To silence this, set ignore_warnings = ["{slip}"] in the class']
 

@@ -74,7 +74,7 @@ class StatefulCalls:
                 work.timers.put_back(work.key, work.name, work.number)
                 work.keep_due_time()
                 trees.append(work.tree)
-            elif isinstance(work, Tuple) and time.in_order and not (sides and sides.is_side(work)):
+            elif isinstance(work, Tuple) and time.was_due(work) and not (sides and sides.is_side(work)):
                 time.put_in_order(work)
                 trees += [work._anchor] if isinstance(work._anchor, Tree) else []
             elif isinstance(work, Tuple):

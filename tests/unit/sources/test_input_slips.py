@@ -1,10 +1,11 @@
-"""The warnings for times without a year, and for a job that reads its own output."""
+"""The refusal of times without a year, and the warning for a job that reads its own output."""
 
 import pytest
 
+from kit.refusals import refusals_of
 from rainband import EventTime
 from rainband.formats import Csv
-from rainband.sinks import FileSink, KafkaSink, PrintSink
+from rainband.sinks import FileSink, KafkaSink
 from rainband.sources import FileSpout, KafkaSpout
 from rainband.streams import StreamBuilder
 
@@ -23,7 +24,9 @@ def test_a_time_format_needs_a_year(format, count):
         (FileSpout("log", outputs=["at"], check=False, format=Csv(time_format=format)), {}),
         ([{"at": ""}], {"event_time": event_time}),
     ]:
-        assert ["has no year" in warning for warning in warnings_of(source, PrintSink(), **options)] == [True] * count
+        builder = StreamBuilder("job")
+        builder.source(source, **options).print()
+        assert ["has no year" in problem for problem in refusals_of(builder.create_topology())] == [True] * count
 
 
 @pytest.mark.parametrize(

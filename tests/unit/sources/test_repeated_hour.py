@@ -4,17 +4,18 @@ from datetime import UTC, datetime, timedelta
 from zoneinfo import ZoneInfo
 
 import pytest
+import pytz
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from kit.reading import keeping
-from rainband import EventTime, LocalCluster, ReliableSpout
+from rainband import EventTime, LocalCluster, ReliableSpout, Tumbling, complete_topology
 from rainband.formats import Avro
 from rainband.formats.exactness import check_kept
 from rainband.formats.protobuf_values import _message
 from rainband.formats.schemas import message_encoder, message_parser
 from rainband.sources import IterableSpout
 from rainband.sql import Query
-from rainband.streams import StreamBuilder
+from rainband.streams import StreamBuilder, run_stream
 
 BERLIN = ZoneInfo("Europe/Berlin")
 LOCAL = EventTime("at", zone="Europe/Berlin")
@@ -61,6 +62,30 @@ def test_an_ambiguous_event_time_gets_one_notice(make):
     (notice,) = notices(make(NAIVE))
     assert "2025-10-26 02:00:00 is ambiguous in Europe/Berlin" in notice
     assert notices(make(UNAMBIGUOUS)) == []
+
+
+@pytest.mark.parametrize("zone", ["Europe/Berlin", pytz.timezone("Europe/Berlin")], ids=["zoneinfo", "pytz"])
+@pytest.mark.parametrize("kind", [IterableSpout, OwnSpout])
+def test_the_repeated_hour_follows_the_rows_before_it(kind, zone):
+    event_time = EventTime("at", zone=zone)
+    spout = OwnSpout(NAIVE) if kind is OwnSpout else IterableSpout(NAIVE, outputs=["at"])
+    spout.event_time = event_time
+    hours = StreamBuilder("hours").source(spout).window(Tumbling(3600), lateness_s=0).count()
+    assert [hour.value for hour in run_stream(hours)] == [2] * 4
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("batch_rows", [1, 1000])
+def test_it_does_so_in_sql(tmp_path, batch_rows):
+    (tmp_path / "log.csv").write_text("\n".join(["stamp", *NAIVE, ""]))
+    script = f"""
+        CREATE TABLE log (
+            stamp TIMESTAMP, moment AS stamp AT TIME ZONE 'Europe/Berlin', WATERMARK FOR moment AS moment
+        ) WITH (connector = 'file', path = '{tmp_path}/log.csv', batch_rows = {batch_rows});
+        SELECT moment FROM log
+    """
+    rows = complete_topology(Query(script).topology()).executed("result")
+    assert [moment.timestamp() for (moment,) in rows] == [at.timestamp() for at in AUTUMN]
 
 
 @pytest.mark.slow

@@ -2,6 +2,7 @@
 
 import pytest
 
+from kit.refusals import refusals_of
 from rainband.sql import Query, QueryRefused
 
 TABLES = """CREATE TABLE a (k TEXT, v INT, t TIMESTAMPTZ, WATERMARK FOR t AS t)
@@ -148,12 +149,17 @@ def test_rows_age_out_only_where_the_result_changes_anyway():
     [
         ("INSERT INTO totals SELECT k, v FROM a WHERE t > now()", "never age out"),
         ("SELECT k FROM a, (SELECT now() AS moment) WHERE t > moment", "only when a task starts"),
-        ("SELECT a.v FROM a, plain WHERE a.k = plain.k COLLATE NOCASE", "ignores COLLATE"),
         ("SELECT t::TIMESTAMP_NS AS t FROM a", "nanoseconds"),
     ],
 )
 def test_what_runs_otherwise_than_it_reads_gets_a_warning(script, warning):
     assert any(warning in text for text in Query(TABLES + script).topology().warnings)
+
+
+def test_a_submit_refuses_collate_in_the_key_of_a_join():
+    topology = Query(f"{TABLES} SELECT a.v FROM a, plain WHERE a.k = plain.k COLLATE NOCASE").topology()
+    (problem,) = refusals_of(topology)
+    assert "Compare lower() of both sides" in problem
 
 
 def test_explain_says_what_grows_and_a_rank_in_a_subquery_is_a_top_n():

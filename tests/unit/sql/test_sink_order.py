@@ -8,6 +8,7 @@ from random import Random
 
 import pytest
 
+from kit.refusals import refusals_of
 from rainband import LocalCluster
 from rainband.sql import Query, QueryRefused
 
@@ -169,10 +170,10 @@ def test_the_option_turns_the_sort_off(newest):
 
 
 @pytest.mark.parametrize(
-    ("call", "tasks", "warns"),
+    ("call", "tasks", "is_refused"),
     [("last(id)", 2, True), ("last(id)", 1, False), ("last(id ORDER BY id)", 2, False), ("any_value(id)", 2, False)],
 )
-def test_an_aggregate_that_goes_by_arrival_warns_of_several_tasks(tmp_path, call, tasks, warns):
+def test_an_aggregate_that_goes_by_arrival_is_refused_with_several_tasks(tmp_path, call, tasks, is_refused):
     (tmp_path / "moves.csv").write_text("truck,id\n1,2\n")
     topology = Query(f"SELECT truck, {call} FROM '{tmp_path}/moves.csv' GROUP BY truck").topology(parallelism=tasks)
-    assert any("last(id) has no order by" in warning.lower() for warning in topology.warnings) == warns
+    assert any("last(id) has no order by" in problem.lower() for problem in refusals_of(topology)) == is_refused

@@ -1,4 +1,4 @@
-"""More tasks never change the table that a script writes without a warning, wherever they come from.
+"""More tasks never change the table that a script writes unless they are refused, wherever they come from.
 
 CI gives each query more tasks in one way. With RAINBAND_LONG, it tries every way.
 """
@@ -12,23 +12,26 @@ from random import Random
 from tempfile import mkdtemp
 
 import pytest
+from msgspec import structs
 
+from kit.refusals import refusals_of
 from kit.task_counts import (
     LONG,
     PARTITIONS,
     SITES,
     Outcome,
-    about_order,
     choose_as_autoscaler,
     list_bolts,
     make_cluster,
     make_rows,
+    order_problems,
     rebalance,
 )
 from rainband.nimbus.autoscaling.sizing import task_limits
 from rainband.sql import Query
 from rainband.sql.topology import KEEP_BOLTS, STAGE_BOLTS
-from rainband.topology.checks.order_warnings import warn_of_rebalance
+from rainband.topology.checks.order_problems import find_rebalance_problems
+from rainband.topology.rules.following import resize_components
 
 SCRIPT = """SET topology.workers = 2; SET parallelism = {tasks};
 CREATE TABLE moves (truck INT, site INT, seq INT, v INT, t AS to_timestamp(seq), WATERMARK FOR t AS t - INTERVAL 1 HOUR)
@@ -93,52 +96,54 @@ def run(select, parent, way=None, settings=""):
     topology = build(select, folder, tasks, table_tasks=3 if way == "tables" else 1, settings=settings)
     if way == "-p":
         topology = topology.with_config({"topology.parallelism": 3})
-    warnings = list(topology.warnings)
+    if refusals := refusals_of(topology):
+        return Outcome(None, refusals)
+    problems = order_problems(topology)
     rows = make_rows(seed=1)
     append(folder, rows[:12])
     with make_cluster(seed=1) as cluster:
         running = cluster.submit(topology)
         cluster.advance(2)
         if way == "rebalance":
-            warnings += rebalance(running, dict.fromkeys(list_bolts(topology.plan), 3))
+            problems += rebalance(running, dict.fromkeys(list_bolts(topology.plan), 3))
         elif way == "rebalance -p":
-            warnings += rebalance(running, 3)
+            problems += rebalance(running, 3)
         elif way == "autoscaler":
-            assert not about_order(rebalance(running, choose_as_autoscaler(topology.plan, 3)))
+            assert not rebalance(running, choose_as_autoscaler(topology.plan, 3))
         append(folder, rows[12:])
         cluster.advance(2)
         append(folder, [{"truck": 99 + n, "site": 0, "seq": 10_000 + n, "v": 0} for n in range(PARTITIONS)])
         cluster.advance(4)  # those rows have moved the watermark
     with closing(sqlite3.connect(folder / "out.db")) as database:
-        return Outcome(sorted(database.execute("SELECT * FROM result")), about_order(warnings))
+        return Outcome(sorted(database.execute("SELECT * FROM result")), problems)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", BY_THE_SINKS_KEY)
-def test_more_tasks_give_the_same_table_and_no_warning(name, tmp_path):
+def test_more_tasks_give_the_same_table_and_no_refusal(name, tmp_path):
     expected = run(QUERIES[name], tmp_path)
     assert expected.result
-    assert not expected.warnings
+    assert not expected.problems
     for way in WAYS if LONG else [Random(name).choice(WAYS)]:
         assert run(QUERIES[name], tmp_path, way) == expected, way
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", BY_ANOTHER_KEY)
-def test_by_another_key_they_give_the_same_table_or_a_warning(name, tmp_path):
+def test_by_another_key_they_give_the_same_table_or_a_refusal(name, tmp_path):
     # A step that waits for a watermark warns even with one task, unless it has a single bucket.
     settings = "" if name == "distinct" else "SET buckets = 1;"
     expected = run(QUERIES[name], tmp_path, settings=settings)
     assert expected.result
-    assert not expected.warnings
+    assert not expected.problems
     for way in WAYS if LONG else [Random(name).choice(WAYS)]:
         outcome = run(QUERIES[name], tmp_path, way, settings)
-        assert outcome == expected or (outcome.warnings and not settings), way
+        assert outcome == expected or (outcome.problems and not settings), way
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", QUERIES)
-def test_one_number_gives_the_same_table_and_no_warning(name, tmp_path):
+def test_one_number_gives_the_same_table_and_no_refusal(name, tmp_path):
     settings = "SET buckets = 1;" if name in BY_ANOTHER_KEY and name != "distinct" else ""
     expected = run(QUERIES[name], tmp_path, settings=settings)
     ways = ["-p", "rebalance -p"]
@@ -147,23 +152,24 @@ def test_one_number_gives_the_same_table_and_no_warning(name, tmp_path):
 
 
 @pytest.mark.parametrize("name", BY_ANOTHER_KEY)
-def test_a_step_by_another_key_gets_one_warning_unless_the_sink_takes_any_order(name, tmp_path):
-    (warning,) = about_order(build(QUERIES[name], tmp_path, tasks=2).warnings)
-    assert "add ordered = false to the WITH of 'result'" in warning
-    assert "'result' is at line 10 of the script" in warning
-    assert not about_order(build(QUERIES[name], tmp_path, tasks=2, options=", ordered = false").warnings)
+def test_a_step_by_another_key_is_refused_unless_the_sink_takes_any_order(name, tmp_path):
+    (problem,) = order_problems(build(QUERIES[name], tmp_path, tasks=2))
+    assert "add ordered = false to the WITH of 'result'" in problem
+    assert "'result' is at line 10 of the script" in problem
+    assert not order_problems(build(QUERIES[name], tmp_path, tasks=2, options=", ordered = false"))
 
 
 def test_the_results_of_a_join_by_another_key_get_no_more_tasks_in_silence(tmp_path):
     plan = build("SELECT a.truck, b.v FROM moves a JOIN moves b ON a.seq = b.seq", tmp_path).plan
-    assert about_order(warn_of_rebalance(plan, {"result-rows": 2}))
+    resized = structs.replace(plan, components=resize_components(plan.components, {"result-rows": 2}))
+    assert list(find_rebalance_problems(plan, resized))
     assert task_limits(plan, plan.components["result-rows"]) == (1, 1)
 
 
 def test_an_asof_join_by_the_sinks_key_does_not_watch_for_overtaken_rows(tmp_path):
     select = "SELECT a.truck, b.seq FROM moves a ASOF JOIN moves b ON a.truck = b.truck AND a.t >= b.t"
     topology = build(select, tmp_path, tasks=2)
-    assert not about_order(topology.warnings)
+    assert not order_problems(topology)
     assert not topology.components["result-tail"].revision.ordering.is_split
 
 

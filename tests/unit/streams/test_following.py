@@ -10,15 +10,15 @@ from kit.task_counts import (
     TWO_WORKERS,
     WRITTEN,
     Table,
-    about_order,
     log_of,
     make_cluster,
     make_rows,
+    order_problems,
     plan_of,
     rebalance,
     run,
 )
-from rainband import InvalidTopology, Tumbling
+from rainband import InvalidTopology, LocalCluster, Tumbling
 from rainband.nimbus.autoscaling.sizing import task_limits
 from rainband.nimbus.reporting.uneven_steps import UnevenSteps
 from rainband.records.heartbeats import TaskCount
@@ -31,6 +31,11 @@ def read(tasks, source_tasks=1, rows=None):
     return builder.source(log_of(rows or make_rows(seed=1)), name="rows", parallelism=source_tasks)
 
 
+def read_lines(tasks):
+    """The key of the sink is not known before a step has parsed them."""
+    return StreamBuilder("trucks", TWO_WORKERS, parallelism=tasks).source(['{"truck": 1}'], name="rows")
+
+
 def upsert(rows, **options):
     rows.write(Table("truck"), name="out", **options)
     return rows.builder.create_topology()
@@ -41,7 +46,27 @@ def test_a_step_keeps_its_tasks_and_follows_only_an_input_with_as_many(source_ta
     topology = upsert(read(2, source_tasks).map(change, name="parse"))
     step = topology.plan.components["parse"]
     assert (step.tasks, step.follows_input) == (2, follows)
-    assert bool(about_order(topology.warnings)) != follows
+    assert step.key_fields == (() if follows else ("truck",))
+    assert not order_problems(topology)
+
+
+def test_a_step_that_cannot_follow_is_grouped_by_the_key_of_the_sink():
+    single = run(upsert(read(1).map(change)), seed=1)
+    assert run(upsert(read(3).map(change)), seed=1) == single
+    assert run(upsert(read(1).map(change, name="parse")), seed=1, executors={"parse": 3}) == single
+
+
+@pytest.mark.parametrize("group", [lambda rows: rows, lambda rows: rows.key_by("truck")], ids=["regrouped", "keyed"])
+@pytest.mark.parametrize(("new_key", "is_reported"), [(lambda truck: truck // 6, True), (str, False)])
+def test_a_function_that_merges_keys_in_several_tasks_gets_dead_letters(group, new_key, is_reported):
+    rows = read(3)
+    group(rows).map(lambda row: {**row, "truck": new_key(row["truck"])}).write(Table("truck"), name="out")
+    with LocalCluster(virtual_clock=True, raise_errors=False) as cluster:
+        running = cluster.submit(rows.builder.create_topology())
+        running.wait_drained(60)
+        letters = running.dead_letters().letters
+    assert bool(letters) == is_reported
+    assert all("changes the key ['truck']" in letter.error for letter in letters)
 
 
 @pytest.mark.parametrize(("options", "tasks"), [({}, 3), ({"parallelism": 2}, 2), ({"parallelism": 4}, 4)])
@@ -49,29 +74,29 @@ def test_a_key_by_field_follows_with_any_number_of_tasks(options, tasks):
     topology = upsert(read(2, source_tasks=3).key_by("truck", name="by-truck", **options).first())
     step = topology.plan.components["by-truck"]
     assert (step.tasks, step.follows_input) == (tasks, True)
-    assert not about_order(topology.warnings)
+    assert not order_problems(topology)
 
 
-def test_the_warning_names_both_steps_with_their_lines_and_the_cures():
-    (warning,) = about_order(upsert(read(2).map(change, name="parse")).warnings)
-    assert "give 'parse' parallelism=1 or parallelism=\"source\"" in warning
-    assert "give 'out' ordered=False" in warning
-    assert f"'parse' is at {__file__}:" in warning
-    assert f"'out' is at {__file__}:" in warning
+def test_the_refusal_names_both_steps_with_their_lines_and_the_cures():
+    (problem,) = order_problems(upsert(read_lines(2).map(json.loads, name="parse")))
+    assert "give 'parse' parallelism=1 or parallelism=\"source\"" in problem
+    assert "give 'out' ordered=False" in problem
+    assert f"'parse' is at {__file__}:" in problem
+    assert f"'out' is at {__file__}:" in problem
 
 
 def test_a_sink_that_takes_any_order_frees_the_steps_before_it():
     topology = upsert(read(2, source_tasks=2).map(change, name="parse"), ordered=False)
     step = topology.plan.components["parse"]
     assert not step.follows_input
-    assert not about_order(topology.warnings)
+    assert not order_problems(topology)
     assert task_limits(topology.plan, step)[1] > 2
 
 
 @pytest.mark.parametrize("options", [{"parallelism": 1}, {"ordered": False}])
 def test_the_key_function_of_enrich_takes_its_cures(options):
     pairs = read(2).enrich(find_bonuses, on=lambda row: row["truck"], **options)
-    assert not about_order(upsert(pairs.map(add_bonus)).warnings)
+    assert not order_problems(upsert(pairs.map(add_bonus)))
 
 
 @pytest.mark.parametrize(("source_tasks", "tasks"), [(1, 1), (2, 2)])
@@ -109,38 +134,37 @@ def test_enrich_refuses_to_ignore_an_unknown_warning(names):
         read(2).enrich(find_bonuses, on="site", ignore_warnings=names)
 
 
-def test_steps_that_need_no_order_get_no_warning():
+def test_steps_that_need_no_order_are_not_refused():
     rows = read(2)
     rows.map(change).key_by("truck").window(Tumbling(60), 5).sum("v").print()
     rows.key_by("truck").asof_join(rows.key_by("truck"), 5).print()
-    assert not about_order(upsert(rows.key_by("truck").first()).warnings)
+    assert not order_problems(upsert(rows.key_by("truck").first()))
 
 
 @pytest.mark.parametrize(
-    ("key", "is_warned"),
+    ("key", "is_refused"),
     [("site", True), (lambda row: row["site"], True), ("truck", False), (lambda row: row["truck"].lower(), False)],
 )
-def test_map_with_state_by_another_key_warns_although_its_fields_are_unknown(key, is_warned):
+def test_map_with_state_by_another_key_is_refused_although_its_fields_are_unknown(key, is_refused):
     rows = StreamBuilder("trucks", parallelism=2).source(['{"truck": "a", "site": 1}']).map(json.loads)
-    assert bool(about_order(upsert(rows.key_by(key).map_with_state(remember, 0)).warnings)) == is_warned
+    assert bool(order_problems(upsert(rows.key_by(key).map_with_state(remember, 0)))) == is_refused
 
 
-@pytest.mark.parametrize(("field", "is_warned"), [("id", True), ("key", False)])
-def test_a_field_of_the_rows_that_is_named_key_is_not_taken_for_the_key_of_a_step(field, is_warned):
+@pytest.mark.parametrize(("field", "is_refused"), [("id", True), ("key", False)])
+def test_a_field_of_the_rows_that_is_named_key_is_not_taken_for_the_key_of_a_step(field, is_refused):
     builder = StreamBuilder("trucks", parallelism=2)
     rows = builder.source(IterableSpout([(1, "a")], outputs=["id", "key"]))
     rows.key_by(field).first().write(Table("key"))
-    assert bool(about_order(builder.create_topology().warnings)) == is_warned
+    assert bool(order_problems(builder.create_topology())) == is_refused
 
 
-def test_a_rebalance_of_a_following_step_works_and_warns():
+def test_a_rebalance_that_would_reorder_rows_is_refused_and_changes_nothing():
     with make_cluster(seed=1) as cluster:
-        running = cluster.submit(upsert(read(2, source_tasks=2).map(change, name="parse")))
+        running = cluster.submit(upsert(read_lines(1).map(json.loads, name="parse")))
         cluster.advance(1)
-        assert not about_order(rebalance(running, {"rows": 3}))
-        (warning,) = about_order(rebalance(running, {"parse": 4}))
-        assert warning.startswith("'parse' has 4 tasks")
-        assert plan_of(running).components["parse"].tasks == 4
+        (problem,) = rebalance(running, {"parse": 4})
+        assert "'parse' has 4 tasks" in problem
+        assert plan_of(running).components["parse"].tasks == 1
 
 
 @pytest.mark.parametrize(("trucks", "is_uneven"), [(1, True), (12, False)])
@@ -201,7 +225,7 @@ def test_a_query_between_steps_sorts_only_if_a_later_one_needs_it(ordered):
 
 
 @pytest.mark.parametrize(
-    ("query", "is_warned"),
+    ("query", "is_refused"),
     [
         ("SELECT DISTINCT * FROM rows", True),
         ("FROM rows QUALIFY row_number() OVER (PARTITION BY seq ORDER BY v) = 1", True),
@@ -209,5 +233,5 @@ def test_a_query_between_steps_sorts_only_if_a_later_one_needs_it(ordered):
         ("SELECT truck, count(*) AS n FROM rows GROUP BY truck", False),
     ],
 )
-def test_a_query_between_steps_warns_of_another_key(query, is_warned):
-    assert bool(about_order(upsert(select(query, tasks=2)).warnings)) == is_warned
+def test_a_query_between_steps_is_refused_for_another_key(query, is_refused):
+    assert bool(order_problems(upsert(select(query, tasks=2)))) == is_refused

@@ -5,7 +5,8 @@ from functools import partial, wraps
 
 import pytest
 
-from rainband import Sessions, Sliding, Tumbling, run_topology
+from kit.refusals import refusals_of
+from rainband import Sessions, Sliding, Tumbling
 from rainband.streams import StreamBuilder, run_stream
 from rainband.streams.aggregates import Custom
 
@@ -109,8 +110,8 @@ def type_name(element):
 
 
 @pytest.mark.parametrize("in_place", [False, True])
-@pytest.mark.parametrize(("times", "notices"), [([0, 4, 8, 30], 0), ([0, 8, 4, 30, 38, 34], 1)])
-def test_sessions_report_a_placeholder_once_they_merge(times, notices, in_place):
-    sessions = numbers(times).window(Sessions(5), 100).aggregate(0, add_one, discard, in_place=in_place)
-    errors = run_topology(sessions.builder.create_topology()).errors()
-    assert ["ignores one of their values" in each.error for each in errors] == [True] * notices
+@pytest.mark.parametrize(("merge", "count"), [(discard, 1), (operator.add, 0)])
+def test_sessions_refuse_a_placeholder(merge, count, in_place):
+    sessions = numbers([0]).window(Sessions(5), 100).aggregate(0, add_one, merge, in_place=in_place)
+    problems = refusals_of(sessions.builder.create_topology())
+    assert ["ignores one of their values" in problem for problem in problems] == [True] * count

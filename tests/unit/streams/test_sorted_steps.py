@@ -4,6 +4,7 @@ from datetime import timedelta
 
 import pytest
 
+from kit.refusals import refusals_of
 from rainband import InvalidTopology, Tumbling, drive_topology
 from rainband.sinks import PrintSink
 from rainband.sources import IterableSpout
@@ -77,14 +78,33 @@ def test_a_dead_letter_can_be_replayed_out_of_order():
     "add_step",
     [lambda rows, **options: rows.first(**options), lambda rows, **options: rows.map_with_state(remember, **options)],
 )
-def test_only_an_unsorted_step_gets_the_warning_that_rows_overtake_each_other(add_step):
-    def warnings_with(**options):
+def test_only_an_unsorted_step_is_refused_behind_tasks_that_reorder_rows(add_step):
+    def refusals_with(**options):
         builder = StreamBuilder("alarms", {"topology.workers": 2})
         add_step(read(builder).map(lambda row: row, parallelism=2).key_by("kind"), **options)
-        return [warning for warning in builder.create_topology().warnings if "overtake" in warning]
+        return refusals_of(builder.create_topology())
 
-    assert len(warnings_with()) == 1
-    assert warnings_with(lateness_s=5) == []
+    assert len(refusals_with()) == 1
+    assert refusals_with(lateness_s=5) == []
+
+
+@pytest.mark.parametrize(
+    "add_step",
+    [
+        lambda rows, **options: rows.first(ttl_s=60, **options),
+        lambda rows, **options: rows.map_with_state(remember, (), **options),
+    ],
+)
+def test_several_sources_with_event_times_need_a_choice_of_order(add_step):
+    def refusals_with(event_time="at", **options):
+        builder = StreamBuilder("visits")
+        web, app = [builder.source([{"user": 1, "at": 1}], event_time=event_time, name=name) for name in ("web", "app")]
+        add_step(web.merge(app).key_by("user"), **options)
+        return refusals_of(builder.create_topology())
+
+    (problem,) = refusals_with()
+    assert "reads 'app' and 'web'" in problem
+    assert refusals_with(lateness_s=0) == refusals_with(ordered=False) == refusals_with(event_time=None) == []
 
 
 def test_an_async_function_and_a_bad_lateness_are_refused():

@@ -1,4 +1,4 @@
-"""More tasks never change the result of a stream without a warning, wherever they come from.
+"""More tasks never change the result of a stream unless they are refused, wherever they come from.
 
 CI tries each step alone and a few chains. With RAINBAND_LONG, it tries each step with every end, and every pair.
 """
@@ -9,6 +9,7 @@ from random import Random
 
 import pytest
 
+from kit.refusals import refusals_of
 from kit.restless import restless
 from kit.step_chains import ENDS, STEPS, build_chain, has_one_result
 from kit.task_counts import LONG, choose_as_autoscaler, list_bolts, run
@@ -54,45 +55,47 @@ def run_with_more_tasks(names, end, way, seed):
     if way == "rebalance":
         return run(single, seed, {dice.choice(list_bolts(single.plan)): tasks})
     outcome = run(single, seed, choose_as_autoscaler(single.plan, tasks))
-    assert outcome.warnings == []
+    assert outcome.problems == []
     return outcome
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("names", "end", "ways"), choose_chains(seed=1))
-def test_more_tasks_give_the_same_result_or_a_warning(names, end, ways):
+def test_more_tasks_give_the_same_result_or_a_refusal(names, end, ways):
     try:
         expected = run(build_chain(names, end, seed=1), seed=1)
     except QueryRefused:
         pytest.skip("SQL refuses a window after a source without event times")
-    assert expected.warnings == []
+    if any("event time of their batch" in problem for problem in expected.problems):
+        pytest.skip("the job is refused, because its results can vary")
+    assert expected.problems == []
     for way in ways:
         outcome = run_with_more_tasks(names, end, way, seed=1)
-        assert outcome.warnings or outcome.result == expected.result, way
+        assert outcome.problems or outcome.result == expected.result, way
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("names", "end", "ways"), choose_chains(seed=2))
-def test_a_restless_clock_gives_the_same_result_or_a_warning(names, end, ways):
+def test_a_restless_clock_gives_the_same_result_or_a_refusal(names, end, ways):
     try:
         topology = build_chain(names, end, seed=2)
     except QueryRefused:
         pytest.skip("SQL refuses a window after a source without event times")
-    if any("event time of their batch" in warning for warning in topology.warnings):
-        pytest.skip("the job warns that its results can vary")
+    if refusals_of(topology):
+        pytest.skip("the job is refused, because its results can vary")
     expected = run(topology, seed=2)
     with restless(f"{names} {end}"):
         outcome = run_with_more_tasks(names, end, Random(f"{names} {end}").choice(ways), seed=2)
-    assert outcome.warnings or outcome.result == expected.result
+    assert outcome.problems or outcome.result == expected.result
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("names", "count"), [(["sql_distinct", "sessions"], 1), (["sql_distinct"], 0), (["sql_select", "sessions"], 0)]
 )
-def test_a_window_after_a_query_that_loses_event_times_gets_a_warning(names, count):
-    warnings = build_chain(names, "append", seed=1).warnings
-    assert sum("event time of their batch" in warning for warning in warnings) == count
+def test_a_window_after_a_query_that_loses_event_times_is_refused(names, count):
+    problems = refusals_of(build_chain(names, "append", seed=1))
+    assert sum("event time of their batch" in problem for problem in problems) == count
 
 
 @pytest.mark.slow

@@ -9,6 +9,7 @@ from typing import NotRequired, TypedDict
 import pydantic
 import pytest
 
+from kit.refusals import refusals_of
 from rainband import FailTuple, InvalidTopology, LocalCluster, Sink, Spout, Tumbling, complete_topology, sinks
 from rainband.sinks import FileSink, PrintSink, SqlSink
 from rainband.sources import IterableSpout
@@ -221,11 +222,11 @@ def test_waiting_rows_reach_their_own_sink_when_a_deploy_reorders_the_sinks(caps
     assert written == ["jam {'item': 'jam', 'cents': 4}", "tea {'item': 'tea', 'cents': 3}"]
 
 
-def count_warnings(fields, early_s=None):
+def count_refusals(fields, early_s=None):
     views = StreamBuilder("views").source([{"page": "home", "at": 61}], event_time="at").key_by("page")
     counts = views.window(Tumbling(60), lateness_s=0, early_s=early_s).count()
     counts.filter(bool).write(PrintSink(), fields=fields.split(), name="out")
-    return [warning for warning in counts.builder.create_topology().warnings if "fields=" in warning]
+    return refusals_of(counts.builder.create_topology())
 
 
 @pytest.mark.parametrize(
@@ -237,10 +238,10 @@ def count_warnings(fields, early_s=None):
         ("page views end start is_final", 1, "the column 'start' gets the window's end"),
     ],
 )
-def test_fields_that_misname_the_times_of_a_window_get_a_warning(fields, early_s, text):
-    (warning,) = count_warnings(fields, early_s)
-    assert warning.startswith("'out': ")
-    assert text in warning
+def test_fields_that_misname_the_times_of_a_window_are_refused(fields, early_s, text):
+    (problem,) = count_refusals(fields, early_s)
+    assert problem.startswith("'out': ")
+    assert text in problem
 
 
 @pytest.mark.parametrize(
@@ -256,5 +257,5 @@ def test_fields_that_misname_the_times_of_a_window_get_a_warning(fields, early_s
         "symbol start_price minute minute_end",
     ],
 )
-def test_fields_that_fit_a_window_get_no_warning(fields):
-    assert count_warnings(fields) == []
+def test_fields_that_fit_a_window_are_accepted(fields):
+    assert count_refusals(fields) == []

@@ -11,6 +11,7 @@ import pytest
 
 from rainband.sql import Query
 from rainband.streams import StreamBuilder
+from rainband.topology.checks.scaling_advice import describe_division
 from rainband.topology.outer_variables import find_changed_variable
 
 SEEN = set()
@@ -119,23 +120,23 @@ def test_an_object_that_is_only_read_or_belongs_to_a_library_is_fine():
     assert find_changed_variable([lambda row: LOG.info(os.environ.get(row))]) == ""
 
 
-def warn_of_step(settings, **options):
-    builder = StreamBuilder("shop", settings)
+def count_tasks_of_step(**options):
+    builder = StreamBuilder("shop", {"topology.parallelism": 2})
     builder.source([1, 2]).map(count_in_dict, **options).print()
-    return [warning for warning in builder.create_topology().warnings if "variable" in warning]
+    return builder.create_topology().plan.components["count_in_dict"].tasks
 
 
-def test_only_a_step_that_one_number_divides_gets_the_warning(monkeypatch):
-    (warning,) = warn_of_step({"topology.parallelism": 2})
-    assert warning.startswith("'count_in_dict' seems to change the variable 'COUNTS', and each of its 2 tasks")
-    assert warn_of_step({}) == warn_of_step({"topology.parallelism": 2}, parallelism=1) == []
+def test_one_number_leaves_such_a_step_one_task_unless_it_is_marked(monkeypatch):
+    assert count_tasks_of_step() == 1
+    assert count_tasks_of_step(parallelism=2) == 2
     monkeypatch.setattr(count_in_dict, "divisible", True, raising=False)
-    assert warn_of_step({"topology.parallelism": 2}) == []
+    assert count_tasks_of_step() == 2
 
 
 @pytest.mark.slow
-def test_the_function_of_a_query_gets_it_once(tmp_path):
+def test_it_leaves_a_query_with_such_a_function_one_task_and_says_why(tmp_path):
     (tmp_path / "in.jsonl").write_text('{"n": 1}\n')
     script = f"SET topology.parallelism = 2; SELECT n, sum(count_in_dict(n)) FROM '{tmp_path}/in*.jsonl' GROUP BY n"
-    (warning,) = Query(script, functions=[count_in_dict]).topology().warnings
-    assert "'COUNTS'" in warning
+    plan = Query(script, functions=[count_in_dict]).topology().plan
+    assert {component.tasks for component in plan.components.values() if component.kind == "bolt"} == {1}
+    assert "changes the variable 'COUNTS'" in "".join(describe_division(plan))

@@ -152,11 +152,12 @@ def test_what_scaling_does_to_the_rows_is_said(monkeypatch: pytest.MonkeyPatch, 
     with LocalCluster(virtual_clock=True) as cluster:
         cluster.submit(builder.create_topology())
         monkeypatch.setattr(options, "connect", lambda *given: cluster)
-        assert run(["rebalance", "t", "-e", "step=2", *flags]) == 0
+        assert run(["rebalance", "t", "-e", "step=2", *flags]) == 3
+        assert "'step' has 2 tasks, in which rows can overtake each other" in capsys.readouterr().err
+        assert run(["rebalance", "t", "-e", "rows=2", *flags]) == 0
     printed = capsys.readouterr()
-    bolt, spout = json.loads(printed.out)["warnings"] if flags else printed.err.splitlines()
+    (spout,) = json.loads(printed.out)["warnings"] if flags else printed.err.splitlines()
     assert "spout rows had no position, so it was reopened" in spout
-    assert "'step' has 2 tasks, in which rows can overtake each other" in bolt
 
 
 def planned(name: str, kind: str, tasks: int) -> ComponentPlan:

@@ -2,6 +2,7 @@
 
 import pytest
 
+from kit.refusals import refusals_of
 from rainband import (
     Bolt,
     InvalidTopology,
@@ -56,21 +57,20 @@ def chain(*bolts, spout=None):
     return builder.create_topology()
 
 
-def window_warnings(window, lateness_s, event_time):
+def count_views(window, lateness_s, event_time):
     builder = StreamBuilder("job")
     builder.source([{"at": 1}], event_time="at").print()
     views = builder.source([{"page": "home", "at": 1}], event_time=event_time)
     views.key_by("page").window(window, lateness_s=lateness_s).count().print()
-    return builder.create_topology().warnings
+    return builder.create_topology()
 
 
-def test_lateness_without_event_time_above_it():
-    (warning,) = window_warnings(Tumbling(60), 5, None)
-    assert "no spout above it has event_time" in warning
-    assert not window_warnings(Tumbling(60), 5, "at")
-    assert not window_warnings(Tumbling(60), 0, None)
-    assert "no-event-time" in chain(Minutes()).warnings[0]
-    assert not chain(having(Minutes, ignore_warnings=["no-event-time"])()).warnings
+def test_lateness_without_event_time_above_it_is_refused():
+    (problem,) = refusals_of(count_views(Tumbling(60), 5, None))
+    assert "no source above it has event_time" in problem
+    assert not refusals_of(count_views(Tumbling(60), 5, "at"))
+    assert not refusals_of(count_views(Tumbling(60), 0, None))
+    assert refusals_of(chain(Minutes()))
 
 
 def test_backdated_rows_need_lateness():
@@ -84,10 +84,10 @@ def test_backdated_rows_need_lateness():
 
 
 def test_a_sliding_window_with_gaps_must_name_its_step():
-    (warning,) = window_warnings(Sliding(10, 60), 0, "at")
+    (warning,) = count_views(Sliding(10, 60), 0, "at").warnings
     assert "leaves gaps" in warning
-    assert not window_warnings(Sliding(10, every_s=60), 0, "at")
-    assert not window_warnings(Sliding(60, 10), 0, "at")
+    assert not count_views(Sliding(10, every_s=60), 0, "at").warnings
+    assert not count_views(Sliding(60, 10), 0, "at").warnings
     assert Sliding(10, 60) == Sliding(10, every_s=60)
 
 
@@ -168,8 +168,8 @@ def test_a_file_sink_whose_name_suggests_another_format(folder, format, count, t
 
 
 def test_outputs_as_a_set_or_as_one_string():
-    (warning,) = chain(spout=IterableSpout([("roof", 21.5)], outputs={"sensor", "celsius"})).warnings
-    assert "outputs is a set" in warning
+    (problem,) = refusals_of(chain(spout=IterableSpout([("roof", 21.5)], outputs={"sensor", "celsius"})))
+    assert "outputs is a set" in problem
     with pytest.raises(InvalidTopology, match=r"write \['sensor', 'celsius'\]"):
         chain(spout=having(Feed, outputs="sensor, celsius")())
 

@@ -1,7 +1,8 @@
-"""Timers, joins and batches whose results may surprise get a warning when the topology is built, and others none."""
+"""Timers, joins and batches whose results may surprise get a warning or are refused, and others are not."""
 
 import pytest
 
+from kit.refusals import refusals_of
 from rainband import AsofJoinBolt, Bolt, JoinBolt, StatefulBolt, TopologyBuilder, Tumbling
 from rainband.patterns import Pattern
 from rainband.sinks import PrintSink
@@ -53,11 +54,11 @@ def subclass(base, **attributes):
     return type("Chosen", (base,), attributes)()
 
 
-def warnings_for(bolt, event_time="at", **options):
+def build_with(bolt, event_time="at", **options):
     builder = TopologyBuilder("shop")
     builder.set_spout("sales", IterableSpout([], outputs=FIELDS, event_time=event_time))
     builder.set_bolt("overdue", bolt, **options).fields_grouping("sales", ["shop"])
-    return builder.create_topology().warnings
+    return builder.create_topology()
 
 
 def read(builder, name):
@@ -73,35 +74,21 @@ def key_of(result):
     return result.key
 
 
-def test_timers_without_a_choice_of_order_get_a_warning_with_both_costs(caplog):
-    (warning,) = warnings_for(Overdue())
-    assert warning.startswith("bolt 'overdue': it has event-time timers")
-    assert "in_order = True" in warning
-    assert "is late" in warning
-    assert "in_order = False" in warning
-    assert warning in caplog.text
+def test_an_async_bolt_with_timers_is_refused_until_it_accepts_any_order():
+    (problem,) = refusals_of(build_with(AsyncOverdue()))
+    assert "set in_order = False" in problem
+    assert not refusals_of(build_with(subclass(AsyncOverdue, in_order=False)))
+    assert not refusals_of(build_with(Overdue()))
 
 
-def test_an_async_bolt_is_told_only_what_it_can_do():
-    (warning,) = warnings_for(AsyncOverdue())
-    assert "cannot sort" in warning
-    assert "in_order = True" not in warning
-    assert not warnings_for(subclass(AsyncOverdue, in_order=False))
+def test_tuples_wait_only_for_timers_in_event_time_without_a_choice_of_order():
+    def waits(bolt, **options):
+        return build_with(bolt, **options).plan.components["overdue"].waits_for_timers
 
-
-@pytest.mark.parametrize("choice", [{"in_order": True}, {"in_order": False}, {"ignore_warnings": ["unsorted-timers"]}])
-def test_a_choice_in_the_class_or_on_the_instance_ends_the_warning(choice):
-    bolt = Overdue()
-    vars(bolt).update(choice)
-    assert not warnings_for(bolt)
-    assert not warnings_for(subclass(Overdue, **choice))
-
-
-def test_timers_in_processing_time_or_with_any_order_get_no_warning():
-    undated = Overdue()
-    undated.lateness_s = None
-    assert not warnings_for(undated, event_time=None)
-    assert not warnings_for(Overdue(), ordered=False)
+    assert waits(Overdue())
+    assert not waits(subclass(Overdue, in_order=False))
+    assert not waits(subclass(Overdue, lateness_s=None), event_time=None)
+    assert not waits(Overdue(), ordered=False)
 
 
 def join_again(pairs, other):
@@ -154,34 +141,35 @@ def test_a_join_that_has_chosen_its_time_or_delays_no_unmatched_row_gets_none(op
     assert not warnings_behind_join(join_again, **options)
 
 
-def warnings_of_keys(bolt, right_key):
+def refusals_of_keys(bolt, right_key):
     builder = TopologyBuilder("shop")
     for name in ("sales", "payments"):
         builder.set_spout(name, IterableSpout([], outputs=FIELDS, event_time="at"))
     builder.set_bolt("paid", bolt).fields_grouping("sales", ["shop", "till"]).fields_grouping("payments", right_key)
-    return builder.create_topology().warnings
+    return refusals_of(builder.create_topology())
 
 
 @pytest.mark.parametrize("kind", [Paid, Priced])
-def test_a_join_whose_keys_swap_their_fields_gets_a_warning(kind):
-    (warning,) = warnings_of_keys(kind(), ["till", "shop"])
-    assert warning.startswith("'paid' joins the key ['shop', 'till'] with ['till', 'shop']")
-    assert not warnings_of_keys(kind(), ["shop", "till"])
-    assert not warnings_of_keys(kind(), ["till", "at"])
-    assert not warnings_of_keys(subclass(kind, ignore_warnings=["key-order"]), ["till", "shop"])
+def test_a_join_whose_keys_swap_their_fields_is_refused(kind):
+    (problem,) = refusals_of_keys(kind(), ["till", "shop"])
+    assert problem.startswith("'paid' joins the key ['shop', 'till'] with ['till', 'shop']")
+    assert not refusals_of_keys(kind(), ["shop", "till"])
+    assert not refusals_of_keys(kind(), ["till", "at"])
+    assert not refusals_of_keys(subclass(kind, ignore_warnings=["key-order"]), ["till", "shop"])
 
 
 @pytest.mark.parametrize("join", [join_again, join_as_of, join_latest])
-def test_so_does_the_join_of_a_stream_unless_a_function_swaps_them(join):
-    def warnings_with(*right_key):
+def test_so_is_the_join_of_a_stream_unless_a_function_swaps_them(join):
+    def refusals_with(*right_key):
         builder = StreamBuilder("shop")
         sales = read(builder, "sales").key_by("shop", "till")
-        return warnings_of_stream(builder, join(sales, read(builder, "payments").key_by(*right_key)))
+        join(sales, read(builder, "payments").key_by(*right_key))
+        return refusals_of(builder.create_topology())
 
-    (warning,) = warnings_with("till", "shop")
-    assert "pass a function to one key_by" in warning
-    assert not warnings_with("shop", "till")
-    assert not warnings_with(lambda row: (row["till"], row["shop"]))
+    (problem,) = refusals_with("till", "shop")
+    assert "pass a function to one key_by" in problem
+    assert not refusals_with("shop", "till")
+    assert not refusals_with(lambda row: (row["till"], row["shop"]))
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from random import Random
 import pytest
 
 from kit import scaled_jobs, step_chains, task_counts
-from kit.task_counts import LONG, READABLE, WRITTEN, Log, Table, about_order, make_cluster, plan_of
+from kit.task_counts import LONG, READABLE, WRITTEN, Log, Table, make_cluster, order_problems, plan_of
 from rainband import LocalCluster
 from rainband.sources import SourceSpout
 from rainband.sql import QueryRefused
@@ -42,7 +42,7 @@ def choose_changes(seed):
 def run_job(job, folder, first=None, how="", then=None):
     scaled_jobs.write_orders(folder)
     topology = job(folder).with_config({"topology.max.spout.pending": 32})
-    assert about_order(with_count(topology, first).warnings) == about_order(topology.warnings)
+    assert order_problems(with_count(topology, first)) == order_problems(topology)
     with LocalCluster(virtual_clock=True, burst=8) as cluster:
         running = cluster.submit(with_count(topology, first))
         if how:
@@ -86,7 +86,7 @@ class DayReader(task_counts.LogReader):
 def run_chain(topology, seed, first=None, how="", then=None):
     WRITTEN.clear()
     READABLE["rows"] = 0  # the other sources come first, because no order holds across sources
-    assert about_order(with_count(topology, first).warnings) == []
+    assert order_problems(with_count(topology, first)) == []
     with make_cluster(seed) as cluster:
         running = cluster.submit(with_count(topology, first))
         cluster.advance(0.3)

@@ -22,6 +22,7 @@ from rainband import (
     run_bolt,
 )
 from rainband.aggregates import Aggregate, Count, Max, Mean, Min, Sum
+from rainband.sinks import SqlSink
 from rainband.worker.flow.combining import FEW_ROWS, HELD_MAX, HOLD_S, QUIET_MAX_S, QUIET_S, HeldPartials
 
 FIELDS = ("user", "page", "n")
@@ -191,7 +192,7 @@ def unobserved(monkeypatch):
 def test_sums_are_merged_without_a_call(unobserved, key, config):
     users = ["ann", 7, None, ("a", 1.5), Decimal("2.5")]
     builder = TopologyBuilder("totals", config)
-    total = builder.set_bolt("total", Sum("n"), 2)
+    total = builder.set_bolt("total", Sum("n", updates="latest"), 2)
     for name, numbers in {"small": (1, 2), "exact": (Decimal("0.1"), 1 << 70)}.items():
         builder.set_spout(name, Rows([(user, "/", n) for n in numbers for user in users]))
         total.fields_grouping(name, key)
@@ -200,16 +201,28 @@ def test_sums_are_merged_without_a_call(unobserved, key, config):
     assert (calls, counts.executed, counts.acked, counts.emitted) == ([], 20, 20, 10)
 
 
+def test_a_reader_gets_every_update(unobserved):
+    assert unobserved(building(Count(), [("ann", "/", 0)] * 5))[0] == [("ann", count) for count in range(1, 6)]
+
+
+@pytest.mark.parametrize(("key", "combines"), [(["user"], True), (["user", "value"], False), ([], False)])
+def test_updates_are_skipped_only_before_an_upsert_by_the_same_key(key, combines):
+    builder = building(Count(), [])
+    builder.set_bolt("table", SqlSink("totals", url="sqlite://", key=key)).shuffle_grouping("total")
+    (source,) = builder.create_topology().plan.components["total"].inputs
+    assert source.combines == combines
+
+
 def test_the_result_of_a_subclass_is_not_bypassed(unobserved):
     class Dozens(Count):
         def result(self, total):
             return total / 12
 
-    assert unobserved(building(Dozens(), [("ann", "/", 0)] * 24))[0] == [("ann", 2.0)]
+    assert unobserved(building(Dozens(updates="latest"), [("ann", "/", 0)] * 24))[0] == [("ann", 2.0)]
 
 
 def test_a_total_that_cannot_be_emitted_is_not_kept(unobserved):
-    bolt = Sum("n")
+    bolt = Sum("n", updates="latest")
     bolt.waits_for_outages = False
     updates, _, total = unobserved(building(bolt, [("ann", "/", n) for n in (inf, -inf, None, 5)]))
     assert (updates, total.dead_letters) == ([("ann", 5)], 2)  # NaN is no key for the next bolt

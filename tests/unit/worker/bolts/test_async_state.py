@@ -438,6 +438,7 @@ def test_a_service_that_refuses_too_many_calls_slows_the_task_down():
 
 
 class Minutes(StatefulBolt):
+    in_order = False
     outputs = ("key", "at", "latest")
     lateness_s = 0
     max_in_flight = 4
@@ -488,6 +489,7 @@ def test_rows_behind_a_slow_call_do_not_become_late_under_a_hold_limit():
 
 class Chained(StatefulBolt):
     outputs = ("key", "name")
+    in_order = False
     lateness_s = 0
 
     async def execute(self, tup):
@@ -519,6 +521,7 @@ def test_timers_that_a_timer_sets_moves_or_cancels_keep_their_order():
 def test_a_dead_lettered_timer_is_replayed(cluster):
     class Reminds(StatefulBolt):
         outputs = ("key", "seen")
+        in_order = False
         lateness_s = 0
         gives_up_on = (KeyError,)
         seen = State(0)
@@ -593,6 +596,7 @@ class Messages(Events):
 
 
 class Chat(StatefulBolt):
+    in_order = False
     outputs = ("key", "at", "digest", "recent")
     gives_up_on = (KeyError,)
     lateness_s = 0

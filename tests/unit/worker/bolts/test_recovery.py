@@ -360,6 +360,7 @@ def test_a_failed_tick_calls_the_hook(cluster):
 
 
 class Reminder(StatefulBolt):
+    in_order = False
     lateness_s = 0
     gives_up_on = (ConnectionRefusedError,)
 

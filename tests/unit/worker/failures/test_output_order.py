@@ -8,9 +8,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from kit.refusals import refusals_of
 from kit.services import refusal
 from kit.settled import assert_settled
-from rainband import LocalCluster, RetryLater, Sink, Tuple
+from rainband import InvalidTopology, LocalCluster, RetryLater, Sink, Tuple
 from rainband.sources import PushSource
 from rainband.streams import Latest, StreamBuilder
 from rainband.worker.failures.output_order import OutputOrder
@@ -153,18 +154,16 @@ def test_a_key_that_was_changed_after_it_was_overtaken_is_reported():
     assert "overtaken" in notice
 
 
-def test_several_tasks_before_a_sink_or_a_table_get_a_warning(cluster):
-    running = submit(cluster, [("ann", 1)], lambda rows: rows.map(call, parallelism=2))
-    running.wait_drained(10)
-    (notice,) = running.errors()
-    assert "in the sink 'store'. If keys repeat, give 'call' parallelism=1" in notice.error
+def test_several_tasks_before_a_sink_or_a_table_are_refused(cluster):
+    with pytest.raises(InvalidTopology, match=r"in the sink 'store'\. If keys repeat, give 'call' parallelism=1"):
+        submit(cluster, [("ann", 1)], lambda rows: rows.map(call, parallelism=2))
 
     builder = StreamBuilder("prices", {"topology.workers": 2})
     prices = builder.source(["a"]).map(str, parallelism=2, name="table").key_by(str)
     builder.source(["a"]).map(str, parallelism=2).key_by(str).latest_join(prices, name="priced")
-    (warning,) = [text for text in builder.create_topology().warnings if "overtake" in text]
-    assert warning.startswith("'table' has 2 tasks")
-    assert "in the join 'priced'" in warning
+    (problem,) = refusals_of(builder.create_topology())
+    assert problem.startswith("'table' has 2 tasks")
+    assert "in the join 'priced'" in problem
 
 
 def test_a_side_value_in_a_refused_batch_keeps_no_place(cluster):
