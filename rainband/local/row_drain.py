@@ -31,6 +31,7 @@ class Remainder(NamedTuple):
     rows: int
     lost: int
     repeats: bool
+    is_done: bool = False  # all workers have shown that none is left, which no `rows` alone does not prove
 
 
 class Drain(Progress):
@@ -99,7 +100,7 @@ def finish_confirmed_rows(
         now = cluster.now
         drain.look(statistics, now)
         if report is not None:
-            report(drain.remainder)
+            report(drain.remainder._replace(is_done=drain.is_done))
         return Observation(
             are_spouts_paused=drain.stale_reports is not None,
             are_finished=drain.is_done,

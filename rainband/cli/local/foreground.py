@@ -27,7 +27,13 @@ class ForegroundCluster(LocalCluster):
     _real_time_driver = CallerDriver
 
 
-def make_cluster(stack: ExitStack, deadline: ExitDeadline, **options: Any) -> LocalCluster:
+class OwnStateCluster(LocalCluster):
+    """A LocalCluster for a run that has made its own state directory, which also works with processes."""
+
+    _processes_keep_state = True
+
+
+def make_cluster(stack: ExitStack, deadline: ExitDeadline, has_own_state: bool = False, **options: Any) -> LocalCluster:
     """Return a cluster with the `options` of LocalCluster. The caller must close it, and then `stack`.
 
     Until then, Ctrl-C, SIGTERM and SIGHUP raise KeyboardInterrupt in the caller, and start the `deadline`.
@@ -36,7 +42,7 @@ def make_cluster(stack: ExitStack, deadline: ExitDeadline, **options: Any) -> Lo
     if options.get("processes") or is_in_event_loop():
         if handles_signals:
             stack.enter_context(stopped_by_signals(deadline.interrupt))
-        cluster = LocalCluster(**options)
+        cluster = OwnStateCluster(**options) if has_own_state else LocalCluster(**options)
         if is_in_kernel() and isinstance(cluster._driver, ThreadDriver):
             deadline.end_cell = cluster._driver.abandon
     else:

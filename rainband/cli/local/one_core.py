@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 import shlex
+import sys
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
+from rainband.cli.local.local_options import LocalOptions
+
 if TYPE_CHECKING:
     from rainband.records.statistics import Statistics
+    from rainband.topology.graph import Topology
 
 BUSY = 0.5  # the share of time in user code, in all workers together
 BUSY_AFTER_S = 2.0  # a shorter run would not gain from starting processes
+ONE_PROCESS = "the {workers} workers take turns in this process"
 
 Report = Callable[["Statistics"], None]
 
@@ -27,6 +32,39 @@ def with_core_note(report: Report, note: Callable[[str], None], advice: str) -> 
         report(now)
 
     return report_and_note
+
+
+def needs_core_note(topology: Topology, options: LocalOptions, warnings: tuple[str, ...]) -> bool:
+    """Return whether several workers share this process, and no warning has said so."""
+    workers = topology.plan.workers
+    has_warned = any(warning.startswith(ONE_PROCESS.format(workers=workers)) for warning in warnings)
+    return workers > 1 and not options.processes and not has_warned
+
+
+def warn_of_one_process(options: LocalOptions, workers: int) -> str:
+    return f"{ONE_PROCESS.format(workers=workers)}. To use more cores, {advise_processes(options, workers)}"
+
+
+def advise_processes(options: LocalOptions, workers: int) -> str:
+    """Return how to give each worker of this run a process, and keep its other options, such as --bounded."""
+    if not options.target:
+        return _advise_script(options, workers)
+    if options.state is None:
+        return f"pass -p {workers}, which gives each worker a process"
+    return f"run: {write_cluster_command(options.target, workers)}{write_arguments(options.arguments)}"
+
+
+def _advise_script(options: LocalOptions, workers: int) -> str:
+    """Return the command that replaces `python job.py`, whose arguments the command does not put into sys.argv."""
+    script, *arguments = sys.argv if sys.argv[0].endswith(".py") else ["FILE"]
+    if options.state is None:
+        limits = [("--for", options.for_s), ("--timeout", options.timeout_s)]
+        command = write_processes_command(script, workers, limits)
+    else:
+        command = write_cluster_command(script, workers)
+    if arguments:
+        return f"take the script's arguments with def topology(args), then run: {command}{write_arguments(arguments)}"
+    return f"run: {command}"
 
 
 def write_processes_command(file: str, workers: int, options: Sequence[tuple[str, object]]) -> str:

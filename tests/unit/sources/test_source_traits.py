@@ -28,7 +28,8 @@ def test_a_spout_has_the_traits_of_its_source():
     traits = SourceTraits(start="committed", confirms_rows=True, has_broker=True, division=DIVIDES)
     assert describe_source(topic) == traits
     feed = SocketSpout("localhost", 9999, outputs=["n"])
-    assert describe_source(feed) == SourceTraits(keeps_backlog=False, division=ONE_PARTITION)
+    forgetting = SourceTraits(confirms_rows=True, needs_prompt_acks=True, keeps_backlog=False, division=ONE_PARTITION)
+    assert describe_source(feed) == forgetting
 
 
 def test_only_queues_deliver_the_rows_of_a_dead_worker_again():

@@ -1,0 +1,90 @@
+"""Prints the summary of a local run."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING
+
+from rainband.cli.local.local_options import LocalOptions
+from rainband.cli.text.failures import FirstErrors, describe_error, group_errors, rows_lost, side_notes
+from rainband.cli.text.output import format_table, one_line, print_json, print_note, print_text
+
+if TYPE_CHECKING:
+    from rainband.records.heartbeats import ErrorRecord
+    from rainband.records.letters import LetterGroup
+    from rainband.records.statistics import ComponentStatistics, Statistics
+
+
+def print_summary(
+    statistics: Statistics,
+    errors: tuple[ErrorRecord, ...],
+    groups: Sequence[LetterGroup],
+    warnings: tuple[str, ...],
+    seconds: float,
+    options: LocalOptions,
+    first_errors: FirstErrors,
+) -> None:
+    from rainband.metrics.causes import cause_in
+
+    verbose = options.verbose
+    names = ("name", "drained", "emitted", "acked", "failed", "replayed", "dead_letters", "lost", "pending", "errors")
+    if options.as_json:
+        document = {name: getattr(statistics, name) for name in (*names, "late", "evicted", "untracked", "health")}
+        notices = [error for error in errors if not error.count]
+        notices = [notice for notice in notices if not any(warning.startswith(notice.error) for warning in warnings)]
+        warnings += tuple(dict.fromkeys([describe_error(error, labels=statistics.labels) for error in notices]))
+        warnings += (*sorted(first_errors.advised), *side_notes(statistics))
+        document |= {"seconds": round(seconds, 3), "warnings": warnings, "dead_letter_groups": groups}
+        print_json({**document, "components": statistics.components, "failures": errors})
+        return
+    columns = ["component", "tasks", "executed", "emitted", "acked", "failed", "errors"]
+    columns += [name for name in ("dead_letters", "late") if getattr(statistics, name)]
+    rows = [
+        # What a spout executes are calls, however many rows each of them reads.
+        [None if (name, counts.kind) == ("executed", "spout") else getattr(counts, name) for name in columns]
+        for counts in list_components(statistics)
+    ]
+    print_text(format_table(rows, [name.replace("_", " ") for name in columns]))
+    for line in side_notes(statistics):
+        print_text(line)
+    for error, count in group_errors(errors, statistics):
+        is_shown = first_errors.tasks_that_noticed(error) or first_errors.by_component.get(error.component) == error
+        is_shown = is_shown or (error.component, cause_in(error)) in first_errors.traced
+        if count > 1 or verbose or not is_shown:
+            print_note(describe_error(error, count, statistics.labels))
+        if verbose and error.traceback:
+            print_note(error.traceback.rstrip())
+    for line in describe_dead_letters(groups, errors, statistics):
+        print_note(line)
+    hint = "" if first_errors.tracebacks else "-v shows tracebacks"
+    after = "next: rainband up, rainband submit FILE" if verbose or not errors else hint
+    parts = [f"{_end(statistics)} after {seconds:.1f} s", rows_lost(statistics), after]
+    print_text("; ".join(filter(None, parts)))
+
+
+def describe_dead_letters(
+    groups: Sequence[LetterGroup], errors: Sequence[ErrorRecord], statistics: Statistics
+) -> Iterator[str]:
+    """Yield a reason for each group that no printed error explains, because the dead letters end with the run."""
+    from rainband.metrics.causes import pattern_of
+    from rainband.metrics.proofs import rows
+    from rainband.topology.whole_rows import WHOLE_ROW
+
+    texts = [error.error.removeprefix("dead-lettered a row: ") for error, _ in group_errors(errors, statistics)]
+    printed = set(map(pattern_of, texts))
+    for group in groups:
+        if not group.examples:
+            continue
+        letter = group.examples[0]
+        if pattern_of(letter.error) not in printed:
+            who = statistics.labels.get(group.component, group.component)
+            values = letter.values.get(WHOLE_ROW, letter.values)
+            yield one_line(f"{who}: {rows(group.count)} dead-lettered: {letter.error} on {values!s:.200}")
+
+
+def list_components(statistics: Statistics) -> list[ComponentStatistics]:
+    return [c for name, c in sorted(statistics.components.items()) if not name.startswith("__")]
+
+
+def _end(statistics: Statistics) -> str:
+    return "drained" if statistics.drained else "stopped"
