@@ -93,6 +93,7 @@ class Assignment(Record, frozen=True):
     on_hold: bool = False  # a restored copy that has never been active: see `nimbus/checkpointing/lineage.py`
     gap_mark: str = ""  # a file that workers store before they act on a checkpoint: see Nimbus's `manifests.py`
     is_own_savepoint: bool = False  # `checkpoint` was made of one of this run's, whose folder must therefore exist
+    gaps_accepted_in: int = -1  # the generation that `activate` has started after a gap in a source
     no_reuse_until: float = 0.0  # until this wall time, generations start in new processes: see the worker's `reuse.py`
     log_levels: dict[str, LogLevelOverride] = {}  # by logger, for the workers that start after `loglevel`
 

@@ -11,7 +11,7 @@ from rainband.records.record import Record
 class Tally(Record, frozen=True):
     """The rows that one component has given up. The latest of its `late` rows was `late_by_s` behind its clock.
 
-    `evicted` counts the stored ones that had to make room for newer ones. For a spout, `late_by_s` is the disorder of
+    `evicted` counts the stored ones that were moved to overflow files. For a spout, `late_by_s` is the disorder of
     all its rows. `letters_replayed` counts the dead letters that were replayed.
     """
 

@@ -47,6 +47,7 @@ class Mailbox:
         self._changed = threading.Condition()
         self._loop = threading.get_ident()
         self._has_woken = False
+        self._is_sealed = False  # its spout is about to move, so new rows must wait outside
 
     @property
     def context(self) -> TopologyContext:
@@ -56,7 +57,8 @@ class Mailbox:
     def emit(self, values: Sequence[object] | Mapping[str, object], **options: Any) -> None:
         """Emit `values` on behalf of the component. `options` are those of its `emit`.
 
-        A spout's row waits here while the spout is paused or has too many pending tuples.
+        A spout's row waits here while the spout is paused or has too many pending tuples. Before a deploy or a
+        rebalance, the waiting rows are emitted, and this call blocks.
         """
         self._put((self._emit, (values, options), True))
 
@@ -119,8 +121,10 @@ class Mailbox:
             raise
 
     def _put(self, mail: Mail) -> None:
-        if (len(self._mail) >= self._size or self.closed) and threading.get_ident() != self._loop:
-            self._wait_until(lambda: len(self._mail) <= self._size // 2)
+        is_row = mail[2]
+        must_wait = len(self._mail) >= self._size or self.closed or (is_row and self._is_sealed)
+        if must_wait and threading.get_ident() != self._loop:
+            self._wait_until(lambda: len(self._mail) <= self._size // 2 and not (is_row and self._is_sealed))
         self._mail.append(mail)
         if not self._has_woken:
             self._has_woken = True
@@ -131,6 +135,10 @@ class Mailbox:
             self._changed.wait_for(lambda: self.closed or is_true())
         if self.closed:
             raise EmitRefused(f"the task of '{self.context.component}' has ended", "Stop its threads when it closes")
+
+    def _seal(self, is_sealed: bool) -> None:
+        self._is_sealed = is_sealed
+        self._notify()
 
     def _notify(self) -> None:
         with self._changed:

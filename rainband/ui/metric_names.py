@@ -48,7 +48,7 @@ METRICS = {
     "topology_replayed_total": ("counter", "Rows that were replayed"),
     "topology_dead_letters_total": ("counter", "Rows that became dead letters, in all versions"),
     "topology_late_total": ("counter", "Rows that arrived too late for their window, join or order, in all versions"),
-    "topology_evicted_total": ("counter", "Dead letters and late rows evicted from full stores, in all versions"),
+    "topology_evicted_total": ("counter", "Dead letters and late rows moved to overflow files, in all versions"),
     "topology_health": ("gauge", "1 for the current verdict: healthy, degraded or failing"),
     "topology_finding": ("gauge", "1 for each reason why the topology is not healthy"),
     "topology_tolerated": ("gauge", "While it has dead letters or late rows: 1 if they are within the tolerance"),

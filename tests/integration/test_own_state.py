@@ -18,7 +18,7 @@ from rainband.streams import StreamBuilder
 
 builder = StreamBuilder("shop")
 orders = builder.source(WebhookSpout(port={port}, outputs=["item", "cents"]))
-orders.key_by("item").sum("cents").to("totals", SqlSink("sqlite:///shop.db", "totals", key="key"))
+orders.key_by("item").sum("cents").to("totals", SqlSink("totals", url="sqlite:///shop.db", key="key"))
 topology = builder.create_topology()
 """
 

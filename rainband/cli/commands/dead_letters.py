@@ -19,7 +19,6 @@ from rainband.errors import NeedsConsent, UsageError
 from rainband.metrics.bad_rows import lateness_setting
 from rainband.metrics.next_step import choose_next_step, needs_repair
 from rainband.metrics.retry_advice import FOR_BAD_RECORDS
-from rainband.records.letters import EVICTION_ADVICE
 
 if TYPE_CHECKING:
     from rainband.client.client import Client
@@ -33,7 +32,7 @@ UNGROUPED_MAX = 10  # so few can be read one by one
 
 @click.command("dead-letters")
 @click.argument("name")
-@click.option("--late", is_flag=True, help="List the late rows instead.")
+@click.option("--late", is_flag=True, help="List or discard the late rows instead.")
 @click.option("--component", metavar="NAME", help="Only the dead letters of this component.")
 @click.option("--limit", type=click.IntRange(0), help="List only this many, starting with the oldest.")
 @click.option("--newest", is_flag=True, help=f"List only the newest ones: {SHOWN}, or --limit.")
@@ -78,8 +77,8 @@ def dead_letters_command(
     Use --discard for those that no fix can save. To keep a copy, save the output of --json to a file, and pass that
     file to --discard --exported, which spares the dead letters that have arrived since.
     """
-    if discard and (replay or late or newest or limit is not None):
-        message = "--discard cannot be combined with --replay, --late, --limit or --newest"
+    if discard and (replay or newest or limit is not None):
+        message = "--discard cannot be combined with --replay, --limit or --newest"
         raise UsageError(message, "Select the dead letters with --component, --id, --until or --exported")
     for option, value in (("--id", ids or None), ("--until", until), ("--exported", exported)):
         if value is not None and not discard:
@@ -95,10 +94,10 @@ def dead_letters_command(
         raise UsageError("--out-of-order is only for a replay", "Add --replay")
     running = client.topology(name)
     if exported is not None:
-        discard_exported(running, exported, component, yes, as_json)
+        discard_exported(running, exported, component, yes, as_json, late)
         return 0
     if discard:
-        discard_letters(running, component, ids, yes, as_json, until)
+        discard_letters(running, component, ids, yes, as_json, until, late)
         return 0
     if replay:
         return replay_letters(running, component, yes, as_json, out_of_order)
@@ -202,21 +201,23 @@ def replay_letters(running: Running, component: str | None, yes: bool, as_json: 
 
 
 def discard_letters(
-    running: Running, component: str | None, ids: tuple[str, ...], yes: bool, as_json: bool, until: str | None = None
+    running: Running, component: str | None, ids: tuple[str, ...], yes: bool, as_json: bool, until: str | None,
+    late: bool,
 ) -> None:
     """Discard, and ask first in a terminal. Dead letters that arrive while it asks are kept."""
+    noun = "late row" if late else "dead letter"
     if not yes and sys.stdin.isatty():
-        stored = running.dead_letters(component=component, limit=1, newest=True)
+        stored = running.dead_letters(late, component=component, limit=1, newest=True)
         count = len(set(ids)) or stored.kept - stored.of_others
-        selected = counted(count, "dead letter") if until is None else f"the dead letters up to {until}"
+        selected = counted(count, noun) if until is None else f"the {noun}s up to {until}"
         question = f"Permanently delete {selected} of {component or running.name}?"
         if until is None:
             until = stored.letters[-1].id if stored.letters else ""
         if count and not click.confirm(question, err=True):
             print_result(as_json, {"discarded": 0}, "nothing was discarded")
             return
-    count = running.discard_dead_letters(component, ids=ids or None, until=until).discarded
-    print_result(as_json, {"discarded": count}, f"{counted(count, 'dead letter')} discarded")
+    count = running.discard_dead_letters(component, ids=ids or None, until=until, late=late).discarded
+    print_result(as_json, {"discarded": count}, f"{counted(count, noun)} discarded")
 
 
 def lines(
@@ -238,19 +239,17 @@ def lines(
         yield "by error:"
         for group in stored.groups:
             yield f"{group.count:>9,}  {one_line(f'{group.component}: {group.pattern}')}"
-        if others := stored.kept - sum([group.count for group in stored.groups]):
+        if others := stored.kept - stored.evicted - sum([group.count for group in stored.groups]):
             yield f"{others:>9,}  other errors"
     parts = [f"{counted(stored.kept, 'late row' if late else 'dead letter')} stored"]
     if len(stored.letters) < stored.kept:
         which = "newest" if newest else "oldest"
         parts.append(f"the {which} {len(stored.letters):,} are shown (see --limit and --json)")
     if stored.evicted:
-        parts.append(f"{counted(stored.evicted, 'older row')} evicted (see topology.dead.letters.max.bytes)")
-    if stored.kept and not late and not has_advice:
+        parts.append(f"{stored.evicted:,} in overflow files, which cannot be replayed")
+    if stored.kept > stored.evicted and not late and not has_advice:
         parts.append(f"once the code is fixed: rainband dead-letters {name} --replay")
     yield "; ".join(parts)
-    if stored.evicted and not late:
-        yield EVICTION_ADVICE
     for worker in stored.silent:
         yield f"{worker} is not responding, so its dead letters are missing"
 

@@ -33,6 +33,8 @@ def prepare_topology(load: Load, options: LocalOptions) -> tuple[Topology, tuple
         topology = topology.bounded() if options.state is None else topology._as_scheduled()
     if options.state is None:
         topology = with_letter_file(topology)
+    if options.accept_gaps:
+        topology = topology._accepting_gaps()
     if options.processes:  # so that relative paths mean the same as in one process
         topology = topology._in_directory(os.getcwd())
     if options.bounded:

@@ -18,7 +18,6 @@ from rainband.metrics.proofs import rows
 from rainband.metrics.retry_advice import after_error, choose_check, for_dead_letters
 from rainband.metrics.row_safety import describe_waiting
 from rainband.records.heartbeats import CLEANUP_CUT_OFF
-from rainband.records.letters import EVICTION_ADVICE
 from rainband.records.spares import NO_SPARE
 
 if TYPE_CHECKING:
@@ -90,16 +89,9 @@ def held_rows(statistics: Statistics) -> list[str]:
     return [describe_held_rows(name) for name, component in statistics.components.items() if component.holds_rows]
 
 
-def evictions(statistics: Statistics) -> str:
-    evicted = statistics.evicted
-    if not evicted:
-        return ""
-    return f"The store of dead letters and late rows was full, and has evicted {rows(evicted)}. {EVICTION_ADVICE}"
-
-
 def side_notes(statistics: Statistics) -> list[str]:
     """The warnings that statistics hold, apart from the findings of their health."""
-    notes = [*late_rows(statistics), evictions(statistics), *slow_states(statistics), *held_rows(statistics)]
+    notes = [*late_rows(statistics), *slow_states(statistics), *held_rows(statistics)]
     return list(filter(None, [*notes, describe_open_results(statistics)]))
 
 

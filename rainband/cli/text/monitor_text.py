@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from rich.cells import cell_len
 
-from rainband.cli.text.failures import evictions, held_rows, labelled, late_rows, slow_states
+from rainband.cli.text.failures import held_rows, labelled, late_rows, slow_states
 from rainband.cli.text.output import lay_out_table, one_line
 from rainband.cli.text.timeline import describe_event, fold_old_errors
 from rainband.durations import describe_duration
@@ -62,7 +62,7 @@ def explanations(now: Statistics) -> list[str]:
     texts += ["" if is_said else limit, now.standstill, *held_rows(now)]
     if all(finding.kind != "late_rows" for finding in now.health.findings):
         texts += late_rows(now)
-    texts += [*slow_states(now), evictions(now), now.scaling and sentence(f"Last decision: {now.scaling}")]
+    texts += [*slow_states(now), now.scaling and sentence(f"Last decision: {now.scaling}")]
     return [labelled(text, now) for text in dict.fromkeys(map(one_line, texts)) if text]
 
 

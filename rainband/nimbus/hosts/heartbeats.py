@@ -155,4 +155,5 @@ class Heartbeats:
         """A worker has halted. One of an earlier generation may not have heard yet that the topology continues."""
         assert entry.assignment is not None
         if worker.generation == entry.assignment.generation and not entry.row.failure:
-            self._topologies.try_write(entry, assignments.with_failure(entry, worker.failure, self._topologies.epoch))
+            failed = assignments.with_failure(entry, worker.failure, self._topologies.epoch)
+            self._topologies.try_write(entry, failed.with_row(is_at_gap=worker.is_at_gap))

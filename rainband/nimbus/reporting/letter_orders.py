@@ -75,4 +75,4 @@ class LetterOrders:
         if isinstance(order.question, ReplayLetters):
             self._timeline.add_replay(order.entry, order.question.component, done, left)
         else:
-            self._timeline.add_discard(order.entry, order.question.component, done)
+            self._timeline.add_discard(order.entry, order.question.component, done, bool(order.question.late_until))

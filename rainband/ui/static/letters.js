@@ -140,21 +140,19 @@ export class LettersPage {
   }
 }
 
-function factsOf({ letters, groups, kept, silent }, now, late, newest) {
+function factsOf({ letters, groups, kept, evicted, silent }, now, late, newest) {
   const total = now && (late ? now.late : now.dead_letters);
   return [`${count(kept, late ? "late row" : "dead letter")} stored.`,
     total > kept && `There have been ${number(total)} in total. The others are newer than this list, or no longer stored.`,
     !groups.length && letters.length < kept
       && `The ${newest ? "newest" : "oldest"} ${number(letters.length)} are shown.`,
-    now?.evicted > 0 && `The store filled up and evicted ${count(now.evicted, "row")}.`,
-    now?.evicted > 0 && !late
-      && "A stateless topology stores at most 1 MB per spout. To keep all dead letters, subscribe a bolt to the dead_letters stream.",
+    evicted > 0 && `Overflow files have ${number(evicted)} of them, which cannot be replayed.`,
     silent.length > 0 && `No response from ${silent.join(", ")}.`].filter(Boolean).join(" ");
 }
 
 /** Each error with its count and its newest row, the most frequent first. */
-function groupList({ groups, kept }, row, labels) {
-  const others = groups.reduce((rest, group) => rest - group.count, kept);
+function groupList({ groups, kept, evicted }, row, labels) {
+  const others = groups.reduce((rest, group) => rest - group.count, kept - evicted);
   const item = ({ component, pattern, count: size, examples }) => {
     const rows = examples.map((example) => row(example, example.error !== pattern && example.error));
     return h("li", { key: `${component} ${pattern}` },

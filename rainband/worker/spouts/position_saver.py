@@ -56,6 +56,7 @@ class PositionSaver:
         for spout in spouts:
             # In the same write, because the position has passed the rows of these letters.
             if spout.letters.version != spout.letters.saved_version:
+                spout.move_excess_letters()
                 pack = self.current[letters_key(spout.task)] = spout.letters.pack()
                 self.unsaved[LETTERS, spout.task] = encode_rows([(self.placements.get(spout.task, 0), pack)])
             # A deploy continues from the position that a paused or finished spout reports.

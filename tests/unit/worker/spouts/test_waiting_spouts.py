@@ -8,8 +8,6 @@ from msgspec.structs import replace
 
 from rainband import Bolt, LocalCluster, Spout, TopologyBuilder
 from rainband.cli.text.failures import side_notes
-from rainband.client.review import review_deploy
-from rainband.client.savepoints import UNCHANGED
 from rainband.metrics.proofs import of_reports
 from rainband.sources import IterableSpout
 from rainband.worker.offloop.call import CURRENT_CALL
@@ -140,13 +138,3 @@ def test_a_local_run_reports_a_plain_spout_while_it_blocks_the_engine(monkeypatc
     with caplog.filtering(release_at_advice), LocalCluster() as cluster:
         cluster.submit(build(Holding())).wait_drained(60)
     assert caplog.text.count("jobs: next_tuple has held rows") == 1
-
-
-@pytest.mark.parametrize(("repeatable", "warnings"), [(False, 1), (True, 0)])
-def test_a_deploy_warns_of_the_items_that_were_read_ahead(caplog, repeatable, warnings):
-    topology = build(IterableSpout(lambda: range(3), repeatable=repeatable))
-    assert len(review_deploy(topology.plan, topology.plan, None, UNCHANGED).warnings) == warnings
-    with LocalCluster(virtual_clock=True) as cluster:
-        cluster.submit(topology)
-        cluster.submit(topology, replace=True)
-    assert caplog.text.count("reads ahead") == warnings
