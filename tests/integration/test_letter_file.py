@@ -72,7 +72,7 @@ def run_job(folder, has_state, *options):
 def test_the_file_has_whole_rows_and_is_private(tmp_path, has_state, options):
     output, files = run_job(tmp_path, has_state, *options)
     assert len(files) == 1, output
-    assert f"saved 3 dead letters, which their source will not send again, in {files[0]}" in output
+    assert f"saved 3 dead letters and late rows, which their source will not send again, in {files[0]}" in output
     assert stat.S_IMODE(os.stat(files[0]).st_mode) == 0o600
     letters = [json.loads(line) for line in files[0].read_text().splitlines()]
     assert [(letter["component"], letter["values"]) for letter in letters] == [

@@ -24,6 +24,7 @@ def print_summary(
     options: LocalOptions,
     first_errors: FirstErrors,
 ) -> None:
+    """Print the counts of each component and what has gone wrong, as a table or as JSON."""
     from rainband.metrics.causes import cause_in
 
     verbose = options.verbose

@@ -8,10 +8,11 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from typing import Any
+from urllib.parse import unquote
 
 import pyarrow as arrow
 from deltalake import (
@@ -32,8 +33,10 @@ from rainband import Batch, UsageError
 from rainband.sinks.folders import ArrowFolder, Folder, folder_at
 from rainband.sinks.lake.rows import DELETED, bounds_of, has_keys, in_schema
 from rainband.sinks.lake.s3_folder import open_s3_folder
+from rainband.sinks.lake.syncing import sync_table_files
 from rainband.sinks.lake.table import FOLDER, Change, Conflict, Unwritable
 from rainband.sinks.written_files import NO_VALUE
+from rainband.storage.filesystems import local_path
 
 OWN = "rainband"  # in the description of a commit
 HISTORY_MAX = 1000  # commits, each of which is a file to read
@@ -139,6 +142,7 @@ class DeltaLakeTable:
             commit_properties=CommitProperties(max_commit_retries=0),
         )
         self.load()
+        self._sync([0])
 
     def add_columns(self, schema: Any) -> None:
         with self._committing():
@@ -201,9 +205,11 @@ class DeltaLakeTable:
 
     def _changes_data(self, version: int) -> bool:
         """Delta's manual recommends an overwrite without `dataChange` for compaction."""
+        return any(details.get("dataChange") for action in self._read_actions(version) for details in action.values())
+
+    def _read_actions(self, version: int) -> list[dict[str, Any]]:
         lines = self._folder("_delta_log").read(f"{version:020}.json").splitlines()
-        actions = [action for line in lines if line.strip() for action in json.loads(line).values()]
-        return any(action.get("dataChange") for action in actions)
+        return [json.loads(line) for line in lines if line.strip()]
 
     def scan(self, keys: Any = None) -> Iterator[Any]:
         bounds = {} if keys is None else bounds_of(keys)
@@ -254,6 +260,20 @@ class DeltaLakeTable:
                 raise
             raise Conflict from None
         self.marks = {}
+        self._sync(range(version + 1, self.table.version() + 1))
+
+    def _sync(self, versions: Iterable[int]) -> None:
+        """Sync the files that these commits have added to a local table."""
+        root = local_path(self.name)
+        if root is None:
+            return
+        log = f"{root}/_delta_log"
+        paths = [f"{log}/_last_checkpoint"]
+        for version in versions:
+            added = [action["add"]["path"] for action in self._read_actions(version) if "add" in action]
+            paths += [f"{root}/{unquote(path)}" for path in added]
+            paths += [f"{log}/{version:020}.json", f"{log}/{version:020}.checkpoint.parquet"]
+        sync_table_files(root, paths)
 
     def close(self) -> None:
         pass

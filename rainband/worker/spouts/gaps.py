@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from math import inf
 
+from rainband.errors.gaps import Gap
 from rainband.topology.plan import Plan
 
 
@@ -26,9 +27,9 @@ class GapRule:
         """The sources begin to read. They get one message timeout to find the accepted gaps."""
         self.accepted_until = min(self.accepted_until, now + timeout_s)
 
-    def must_hold(self, spout: str, now: float) -> bool:
+    def must_hold(self, gap: Gap, spout: str, now: float) -> bool:
         plan = self.plan
-        if plan.accepts_gaps or now <= self.accepted_until:
+        if not gap.holds or plan.accepts_gaps or now <= self.accepted_until:
             return False
         if not plan.components[spout].seeks:  # it may keep no backlog, so that a hold would lose more rows
             return False

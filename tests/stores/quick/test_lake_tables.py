@@ -1,5 +1,6 @@
 """IcebergSink and DeltaSink, called as the engine calls them."""
 
+import os
 import random
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, time, timedelta
@@ -362,3 +363,18 @@ def test_partitions_that_share_a_folder_keep_their_rows_and_are_reported(lake):
     task.commit("id zone", [[2, "US"], [3, "us"]])
     assert lake.rows("id", "zone") == [(1, "US"), (2, "US"), (3, "us")]
     assert "share a folder" in str(task.reports)
+
+
+def test_every_file_of_a_local_table_is_synced(lake, tmp_path, monkeypatch):
+    def note_sync(descriptor):
+        synced.add(os.fstat(descriptor).st_ino)
+
+    synced = set()
+    monkeypatch.setattr(os, "fsync", note_sync)
+    task = Task(lake.sink(key=["id"], partition_by=["text"]))
+    for number in range(11):  # so Delta Lake also writes a checkpoint of its log
+        task.commit_dicts({"id": number % 3, "text": "a b%"})
+    kinds = {".parquet", ".avro", ".json"}
+    files = [path for path in tmp_path.rglob("*") if path.suffix in kinds]
+    assert len(files) > 20
+    assert [path for path in files if not {path.stat().st_ino, path.parent.stat().st_ino} <= synced] == []

@@ -219,9 +219,12 @@ def test_a_file_that_was_overwritten_meanwhile_is_a_gap(cluster, tmp_path, follo
     path.write_text("all new\n")
     running = cluster.submit(topology, start_from=tmp_path / "saved")
     cluster.advance(2)
+    assert bool(running.failure()) == follow  # a log may have grown meanwhile, whereas an export is replaced whole
+    running.activate()
+    cluster.advance(2)
     assert kept(running) == [("old",), ("all new",)]
     assert any("a.log was replaced or truncated" in text for text in told(running))
-    assert running.statistics().components["rows"].counters["gaps"] == 1
+    assert running.statistics().components["rows"].counters["gaps"] == (2 if follow else 1)  # it was found again
 
 
 def append(path, data):
