@@ -19,7 +19,8 @@ sales = project_module("sales")
 REQUESTS = schemathesis.Config.from_dict(
     {
         "parameters": {"path.name": "sales"},
-        "generation": {"max-examples": 10, "deterministic": True, "database": "none"},
+        # Every request gets the token, so none may count on its absence.
+        "generation": {"max-examples": 10, "deterministic": True, "database": "none", "with-security-parameters": False},
         "operations": [
             # It takes as long as the request says.
             {
