@@ -9,6 +9,7 @@ from servers.kafka import CACHE, KafkaBroker
 from servers.postgres import Postgres
 
 from kit.needs import missing, started
+from rainband.messaging.keys import key_file
 
 
 @pytest.fixture(scope="module")
@@ -44,3 +45,11 @@ def patient_stores() -> Iterator[None]:
 def patient_handshakes(monkeypatch: pytest.MonkeyPatch) -> None:
     """Clients in this process wait for a slow Nimbus to show which keys it wants."""
     monkeypatch.setattr("rainband.messaging.handshake.LOOK_S", 60.0)
+
+
+@pytest.fixture(scope="module")
+def reachable_local_clusters() -> Iterator[None]:
+    """A LocalCluster of processes has the user's key instead of its own, so that commands and clients can connect."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("rainband.local.processes.ensure_local_key", lambda directory: key_file())
+        yield

@@ -11,6 +11,8 @@ import pytest
 from rainband import LocalCluster
 from rainband.cli.main import run
 
+pytestmark = pytest.mark.usefixtures("reachable_local_clusters")
+
 JOB = """
 import os, signal
 from dataclasses import dataclass

@@ -25,6 +25,8 @@ from rainband import Client, LocalCluster
 from rainband.config.settings import Config
 from rainband.ui.server import PageServer
 
+pytestmark = pytest.mark.usefixtures("reachable_local_clusters")
+
 PYTHON = [sys.executable, *(["-P"] if sys.flags.safe_path else [])]
 RAINBAND = [*PYTHON, "-m", "rainband"]
 PATIENT_S = 240

@@ -19,6 +19,8 @@ from rainband.client.notebook import summary_of
 from rainband.config.settings import Config
 from rainband.ui.server import PageServer
 
+pytestmark = pytest.mark.usefixtures("reachable_local_clusters")
+
 known_counts = project_module("known_counts")
 # The rows of one batch
 ON_TIME, LATE, FILTERED, RAISING, UNREADABLE = 90, 4, 10, 3, 2

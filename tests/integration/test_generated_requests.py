@@ -19,8 +19,12 @@ sales = project_module("sales")
 REQUESTS = schemathesis.Config.from_dict(
     {
         "parameters": {"path.name": "sales"},
-        # Every request gets the token, so none may count on its absence.
-        "generation": {"max-examples": 10, "deterministic": True, "database": "none", "with-security-parameters": False},
+        "generation": {
+            "max-examples": 10,
+            "deterministic": True,
+            "database": "none",
+            "with-security-parameters": False,  # every request gets the token, so none may count on its absence
+        },
         "operations": [
             # It takes as long as the request says.
             {

@@ -17,6 +17,8 @@ from kit.compare import WRONGS, compare
 from kit.placed import project_module
 from rainband.local.cluster import LocalCluster
 
+pytestmark = pytest.mark.usefixtures("reachable_local_clusters")
+
 loaded = project_module("loaded")
 TIMEOUT_S = 2.0
 SPOUTS, EACH = 8, 16  # no more than a window that has just begun

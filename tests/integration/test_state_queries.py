@@ -11,6 +11,8 @@ from rainband import Client, LocalCluster, MapState, Refused, StatefulBolt, Topo
 from rainband.cli.main import run
 from rainband.sources import IterableSpout
 
+pytestmark = pytest.mark.usefixtures("reachable_local_clusters")
+
 ROWS = [(f"p{n}", n + 1) for n in range(2500)]
 
 

@@ -33,7 +33,7 @@ def keygen_command(directory: Path, replaces: Path | None, as_json: bool) -> Non
         raise UsageError(f"cannot create {directory}: {error.strerror}") from None
     path = directory / KEY_FILE
     Keys.generate().save(path)
-    if old is not None:
+    if old is not None and not old.is_local:  # no credentials are derived from a local key
         from rainband.nimbus.storage import AUTH_FILE, derived_credentials, write_credentials
 
         write_credentials(directory / AUTH_FILE, derived_credentials(old))

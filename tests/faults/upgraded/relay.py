@@ -29,7 +29,7 @@ class Double(Bolt):
 def topology(rows: str, out: str, follow: bool):
     builder = TopologyBuilder("relay", {"topology.spout.wait.ms": 50})
     builder.set_spout("orders", FileSpout(rows, of=Order, follow=follow))
-    builder.set_bolt("double", Double()).shuffle_grouping("orders")
+    builder.set_bolt("double", Double()).fields_grouping("orders", ["second"])
     builder.set_bolt("store", SqlSink("per_row", url=f"sqlite:///{out}/out.db", key=["second"])).global_grouping(
         "double"
     )
