@@ -1,4 +1,4 @@
-"""Rows that polling passes by are reported."""
+"""Rows that polling passes by are reported, and those with NULL are read once."""
 
 import sqlite3
 from contextlib import closing
@@ -32,3 +32,16 @@ def test_rows_behind_the_position_are_a_gap_once(tmp_path, growing):
         for _ in range(9):
             assert after(11, "") == ([], "")
         assert not made.reader.late.watched
+
+
+def test_rows_with_null_are_read_once_through_restarts(tmp_path):
+    with closing(sqlite3.connect(tmp_path / "shop.db")) as database:
+        database.executescript("CREATE TABLE t (id, at); INSERT INTO t VALUES (1, NULL), (2, 10), (3, NULL), (4, 5)")
+    spout = SqlSpout("SELECT * FROM t", url=f"sqlite:///{tmp_path}/shop.db", outputs=["id"], growing="at")
+    rows, position = [], None
+    for _ in range(6):
+        with reading(spout, position) as made:
+            rows += made.read(1)
+            position = made.reader.position
+            assert made.errors == []
+    assert rows == [(1,), (3,), (4,), (2,)]
