@@ -48,24 +48,27 @@ def test_the_example_keeps_the_best_regions_current(url):
             assert running.wait_until(is_current, 90).dead_letters == 0
 
 
-def test_a_key_other_than_that_of_postgres_is_followed_or_reported(url):
+def test_a_key_other_than_that_of_postgres_is_followed_or_refused(url):
     script = "".join([
         f"CREATE TABLE {name} (id INT, login TEXT PRIMARY KEY) WITH (connector = 'postgres-changes', secret = 'shop');"
         for name in ("whole", "bare")
     ])  # fmt: skip
     WRITTEN.clear()
-    with psycopg.connect(url, autocommit=True) as database, LocalCluster(secrets={"shop": url}) as cluster:
+    cluster = LocalCluster(secrets={"shop": url}, raise_errors=False)
+    with psycopg.connect(url, autocommit=True) as database, cluster:
         database.execute("""
             CREATE TABLE whole (id INT PRIMARY KEY, login TEXT); CREATE TABLE bare (id INT PRIMARY KEY, login TEXT);
             ALTER TABLE whole REPLICA IDENTITY FULL;
             INSERT INTO whole VALUES (1, 'a'), (2, 'b'); INSERT INTO bare VALUES (3, 'x')""")
         running = cluster.submit(topology_of(script + "FROM whole UNION ALL FROM bare"))
+        running.wait_until(lambda _: any("rows of bare" in each.error for each in running.errors()), 90)
+        assert (3, "x") not in logged()
+        database.execute("ALTER TABLE bare REPLICA IDENTITY FULL")
         running.wait_until(lambda _: len(logged()) == 3, 90)
         database.execute("UPDATE whole SET login = CASE login WHEN 'a' THEN 'b' ELSE 'a' END")
         running.wait_until(lambda _: logged() == bag([(1, "b"), (2, "a"), (3, "x")]), 90)
         database.execute("UPDATE whole SET login = 'c' WHERE id = 1; DELETE FROM whole WHERE id = 2")
         running.wait_until(lambda _: logged() == bag([(1, "c"), (3, "x")]), 90)
-        assert ["rows of bare" in each.error for each in running.errors()] == [True]
 
 
 def test_tombstones_are_read_and_written(broker):
