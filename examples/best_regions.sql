@@ -9,7 +9,7 @@ CREATE TABLE buyers (buyer BIGINT PRIMARY KEY, region TEXT)
 WITH (connector = 'postgres-changes', secret = 'shop');
 
 CREATE TABLE best (region TEXT PRIMARY KEY, cents BIGINT)
-WITH (connector = 'postgres', secret = 'shop');
+WITH (connector = 'postgres', secret = 'shop', owns_table = true);
 
 INSERT INTO best
 SELECT region, sum(cents) FROM orders JOIN buyers USING (buyer) GROUP BY region ORDER BY 2 DESC LIMIT 3;

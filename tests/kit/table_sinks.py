@@ -5,7 +5,7 @@ Each table has the key `id` and the text columns `a` and `b`. `DIFFERENCES` list
 
 import pickle
 import sqlite3
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, nullcontext
 from itertools import count
 from typing import NamedTuple
 from uuid import uuid4
@@ -180,7 +180,11 @@ class Task:
         self.context = TopologyContext(plan, plan.tasks["sink"].start, report_error=self.reports.append)
         self.context.is_first_start = is_first_start
         self.writer, self.numbers, self.previous = uuid4().hex, count(1), ""
-        self.sink.prepare(self.context)
+        try:
+            self.sink.prepare(self.context)
+        except UsageError:
+            self.sink.cleanup()
+            raise
 
     def write(self, *rows):
         """Returns the rows that were refused."""
@@ -287,15 +291,16 @@ class TableSinkContract:
             with pytest.raises(UsageError):
                 store.sink(**MIRROR | options)
 
-    @pytest.mark.parametrize(("owns_table", "left", "notices"), [(None, [1], 1), (False, [1], 0), (True, [], 0)])
-    def test_rows_of_an_earlier_run(self, store, owns_table, left, notices):
+    @pytest.mark.parametrize(("owns_table", "left"), [(None, [1]), (False, [1]), (True, [])])
+    def test_rows_of_an_earlier_run(self, store, owns_table, left):
         with mirror(store, is_first_start=True, owns_table=owns_table) as first:
             first.write(put(1))
         with mirror(store, owns_table=owns_table) as restarted:
             assert (ids(store), first.reports, restarted.reports) == ([1], [], [])
-        with mirror(store, is_first_start=True, owns_table=owns_table) as new:
-            assert ids(store) == left
-        assert ["had rows before" in str(each) for each in new.reports] == [True] * notices
+        outcome = pytest.raises(UsageError, match="owns_table") if owns_table is None else nullcontext()
+        with outcome, mirror(store, is_first_start=True, owns_table=owns_table) as new:
+            assert new.reports == []
+        assert ids(store) == left
 
     @pytest.mark.parametrize("event", ["lose_all", "drop"])
     def test_lost_rows_are_reported_once_and_later_ones_are_written(self, store, behaviour, event):

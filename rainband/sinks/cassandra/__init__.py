@@ -40,8 +40,8 @@ class CassandraSink(TableSink):
 
     `url` has the form `cassandra://user:password@host/keyspace`. Alternatively, `secret` names a secret that contains
     the URL. `cassandras://` connects over TLS, using the certificate files in `tls`. With `owns_table=True`, a new
-    topology truncates the table first. Otherwise, a sink with `delete_if` warns if the table already contains rows,
-    unless you set `owns_table=False`.
+    topology truncates the table first. With `owns_table=False`, its rows stay. A sink with `delete_if` needs
+    one of the two to start on a table that already contains rows.
     """
 
     _store = "Cassandra"

@@ -43,8 +43,8 @@ class ClickHouseSink(TableSink):
 
     `url` has the form `clickhouse://user:password@host/database`. Alternatively, `secret` names a secret that contains
     the URL. `clickhouses://` connects over TLS, using the certificate files in `tls`. With `owns_table=True`, a new
-    topology empties the table first. Otherwise, a sink with `delete_if` warns if the table already contains rows,
-    unless you set `owns_table=False`.
+    topology empties the table first. With `owns_table=False`, its rows stay. A sink with `delete_if` needs
+    one of the two to start on a table that already contains rows.
     """
 
     _store = "ClickHouse"

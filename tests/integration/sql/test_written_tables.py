@@ -6,6 +6,7 @@ import pytest
 
 from kit.changes import DELETE_IF, into_sqlite, keyed, stored
 from kit.queries import append, cluster_to_kill_in, table, topology_of
+from rainband import LocalCluster
 from rainband.errors import NeedsConsent
 from rainband.sql import Query, QueryRefused
 
@@ -20,11 +21,8 @@ def errors_of(running):
     return [each.error for each in running.errors()]
 
 
-@pytest.mark.parametrize(
-    ("options", "left", "notices"),
-    [("", [(1,), (2,)], 1), (", owns_table = false", [(1,), (2,)], 0), (", owns_table = true", [(2,)], 0)],
-)
-def test_rows_of_an_earlier_run_are_reported_or_deleted_once(tmp_path, cluster, options, left, notices):
+@pytest.mark.parametrize(("options", "left"), [(", owns_table = false", [(1,), (2,)]), (", owns_table = true", [(2,)])])
+def test_rows_of_an_earlier_run_are_kept_or_deleted_once(tmp_path, cluster, options, left):
     script = keyed(tmp_path, [{"id": 1}, {"id": 2}])
     script += into_sqlite(tmp_path, "id INT PRIMARY KEY", f"{options}, parallelism = 2") + "SELECT id FROM a"
     first = cluster.submit(Query(script).topology("first"))
@@ -35,30 +33,31 @@ def test_rows_of_an_earlier_run_are_reported_or_deleted_once(tmp_path, cluster, 
     stricter = Query(script + " WHERE id > 1").topology("second")
     second = cluster.submit(stricter)
     cluster.advance(3)
-    assert sum(["had rows before" in error for error in errors_of(second)]) == notices
+    assert errors_of(second) == []
     for disturb in (cluster.kill_worker, lambda: cluster.submit(stricter, replace=True)):
         disturb()
         cluster.advance(6)
         assert sorted(stored(tmp_path)) == left
 
 
-@pytest.mark.parametrize(("options", "left", "notices"), [("", [(1,), (2,)], 1), (", owns_table = true", [(2,)], 0)])
-def test_a_deploy_that_drops_everything_starts_like_a_new_topology(tmp_path, cluster, options, left, notices):
-    script = keyed(tmp_path, [{"id": 1}, {"id": 2}])
-    script += into_sqlite(tmp_path, "id INT PRIMARY KEY", f"{options}, parallelism = 2") + "SELECT id FROM a"
-    cluster.submit(topology_of(script))
-    cluster.advance(3)
-    stricter = topology_of(script + " WHERE id > 1")
-    running = cluster.submit(stricter, replace=True, drop_state=["*"])
-    cluster.advance(3)
-    assert sum(["had rows before" in error for error in errors_of(running)]) == notices
-    for disturb in (cluster.kill_worker, lambda: cluster.submit(stricter, replace=True), cluster.kill_worker):
-        disturb()
+def test_a_deploy_that_drops_everything_waits_for_owns_table(tmp_path):
+    def make_topology(options, condition):
+        table = into_sqlite(tmp_path, "id INT PRIMARY KEY", f"{options}, parallelism = 2")
+        return topology_of(f"{source}{table}SELECT id FROM a WHERE {condition}")
+
+    source = keyed(tmp_path, [{"id": 1}, {"id": 2}])
+    with LocalCluster(virtual_clock=True, raise_errors=False) as cluster:
+        cluster.submit(make_topology("", "true"))
+        cluster.advance(3)
+        running = cluster.submit(make_topology("", "id > 1"), replace=True, drop_state=["*"])
+        cluster.advance(3)
+        assert any("owns_table" in error for error in errors_of(running))
+        assert sorted(stored(tmp_path)) == [(1,), (2,)]
+        cluster.submit(make_topology(", owns_table = true", "id > 1"), replace=True, drop_state=["*"])
         cluster.advance(6)
-        assert sorted(stored(tmp_path)) == left
-    running.rollback(1, drop_state=["*"])
-    cluster.advance(6)
-    assert sorted(stored(tmp_path)) == [(1,), (2,)]
+        cluster.kill_worker()
+        cluster.advance(6)
+        assert stored(tmp_path) == [(2,)]
 
 
 def test_a_replay_asks_before_it_repeats_rows_that_were_read_again(tmp_path, cluster):
