@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Callable, Collection, Sequence
-from contextlib import closing, suppress
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import closing, contextmanager, suppress
+from dataclasses import replace
 from itertools import chain, dropwhile, islice
 from typing import Any
 
@@ -17,10 +18,10 @@ from rainband.sources import Block, FileSpout
 from rainband.sql.connectors import spout_of, traits_of
 from rainband.sql.database import Connection
 from rainband.sql.plan import Table
-from rainband.sql.planning.headers import warn_of_missing_header
 from rainband.sql.planning.text_numbers import TextColumn, text_columns
-from rainband.sql.syntax import quote
+from rainband.sql.syntax import QueryRefused, quote
 from rainband.sql.types import NO_VALUES, SQL_TYPES, TIMESTAMPTZ
+from rainband.sql.wording import FIXES
 
 SAMPLE_ROWS = 20_000
 WIDENINGS = (("BIGINT", "HUGEINT", "DOUBLE"), ("DATE", "TIMESTAMP", TIMESTAMPTZ))
@@ -39,13 +40,12 @@ def guessed_columns(
     """
     spout = spout_of(table)
     blocks, is_whole_file = read_sample(spout, table.options["path"] == "-")
-    warnings = warn_of_missing_header(table, spout)
     if not blocks:
         if not spout.make_source().ends:
             raise UsageError(
                 f"{table.name} has no rows yet to infer its types from", "List its columns in CREATE TABLE"
             )
-        return dict.fromkeys(spout.outputs, NO_VALUES), [], warnings
+        return dict.fromkeys(spout.outputs, NO_VALUES), [], []
     block = blocks[0]
     if isinstance(block.records, pa.RecordBatch):
         return columns_of_arrow(block.records, connection), [], []
@@ -62,9 +62,23 @@ def guessed_columns(
         if "VARCHAR" in types[name] or "JSON" in types[name]:
             found = text_columns(name, [(at, row[place]) for at, row in rows], guesser.type_of, origin)
             as_text += [column._replace(position=place + 1) for column in found]
-    if is_whole_file:
-        warnings += warn_of_last_row(rows, types, guesser, origin)
-    return types, as_text, warnings
+    return types, as_text, warn_of_last_row(rows, types, guesser, origin) if is_whole_file else []
+
+
+@contextmanager
+def explaining_undecodable(tables: Sequence[Table]) -> Iterator[None]:
+    """A refusal also says which of these guessed `tables` may have wrong types, because rows could not be decoded."""
+    try:
+        yield
+    except QueryRefused as refusal:
+        for table in tables:
+            blocks, _ = read_sample(spout_of(replace(table, columns={})), table.options["path"] == "-")
+            rows = chain.from_iterable(map(Block.decode, blocks))
+            if any(getattr(row, "subcode", "") == "unknown_encoding" for row in rows):
+                cause = f"The types of {table.name} were inferred without the rows that are not valid text"
+                refusal.fix = ". ".join(filter(None, [refusal.fix, cause, FIXES["unknown_encoding"]]))
+                break
+        raise
 
 
 def columns_of_arrow(rows: Any, connection: Connection) -> dict[str, str]:

@@ -1,4 +1,4 @@
-"""Warns if the first row of a CSV file is taken as its header, although DuckDB would read it as data."""
+"""Refuses to take the first row of a CSV file as its header unasked, if DuckDB would read it as data."""
 
 from __future__ import annotations
 
@@ -10,8 +10,7 @@ from typing import Any
 import duckdb
 
 from rainband.formats.csv_rows import names_in
-from rainband.sources import FileSpout
-from rainband.sql.connectors import option_names
+from rainband.sql.connectors import option_names, spout_of
 from rainband.sql.database import NO_DOWNLOADS
 from rainband.sql.plan import Table
 from rainband.sql.syntax import literal
@@ -21,19 +20,19 @@ from rainband.sql.wording import IN_WITH
 MAYBE_VALUE = re.compile(r"[-+.\d].*|t|f|true|false|yes|no|nan|inf|infinity|", re.IGNORECASE)
 
 
-def warn_of_missing_header(table: Table, spout: FileSpout[Any]) -> list[str]:
-    """Return the warning for the table's first file, unless the option `header` settles the question."""
-    delimiter, records = ("", []) if "header" in table.options else spout._read_csv_head()
+def find_doubtful_header(table: Table) -> list[str]:
+    """Return the problem for the table's first file, unless the option `header` settles the question."""
+    delimiter, records = ("", []) if "header" in table.options else spout_of(table)._read_csv_head()
     if not records or not any(map(MAYBE_VALUE.fullmatch, names_in(records[0], delimiter))):
         return []
     if _sniff_header(records, delimiter):
         return []
     format_option = "" if "header" in option_names(table) else ", with format = 'csv'"
-    warning = (
-        f"the first row of {table.name} was taken as the header, but it may be data: {records[0]!r:.80}. "
+    problem = (
+        f"the first row of {table.name} may be its header or data: {records[0]!r:.80}. "
         f"Pass header = false or header = true{format_option} {IN_WITH}"
     )
-    return [warning]
+    return [problem]
 
 
 def _sniff_header(records: list[str], delimiter: str) -> bool:

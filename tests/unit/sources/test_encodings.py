@@ -5,7 +5,7 @@ from zlib import crc32
 
 import pytest
 
-from kit.reading import keeping, kept, read
+from kit.reading import keeping, kept
 from rainband import LocalCluster
 from rainband.config.text import find_encoding
 from rainband.formats import Json
@@ -29,11 +29,14 @@ def test_the_standard_library_reads_marks_and_zeros_but_guesses_no_code_page():
     assert {find_encoding(data) for data in (b"", b"a", "Łódź".encode("cp1250"))} == {"utf-8"}
 
 
-def test_a_header_in_a_code_page_refuses_the_file(tmp_path):
+def test_a_file_with_an_undecodable_header_is_read_once_its_encoding_is_named(cluster, tmp_path):
     (path := tmp_path / "a.csv").write_bytes("Straße,n\na,1\n".encode("cp1252"))
-    rows, [(_, reason)] = read(FileSpout(path, outputs=["Straße", "n"]))
-    assert not rows
-    assert "its header is not UTF-8" in reason
+    running = cluster.submit(keeping(FileSpout(path, outputs=["Straße", "n"])))
+    cluster.advance(1)
+    assert ["its header is not UTF-8" in letter.error for letter in running.dead_letters().letters] == [True]
+    running = cluster.submit(keeping(FileSpout(path, outputs=["Straße", "n"], encoding="cp1252")), replace=True)
+    cluster.advance(2)
+    assert kept(running) == [("a", "1")]
 
 
 @pytest.mark.parametrize(

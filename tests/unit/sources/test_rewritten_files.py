@@ -10,7 +10,7 @@ import pyarrow.parquet
 import pytest
 
 from kit.reading import keeping, kept
-from rainband import LocalCluster
+from rainband import LocalCluster, TopologyContext
 from rainband.formats import JoinedLines
 from rainband.sinks import FileSink, SqlSink
 from rainband.sources import FileSpout
@@ -165,7 +165,8 @@ def test_only_state_and_sinks_without_a_key_count_a_row_twice():
     upserted.write(SqlSink("rows", url="sqlite:///shop.db", key=["id"]))
     joined.key_by("id").latest_join(table.key_by("id"))
     plan = builder.create_topology().plan
-    assert [name for name in names if counts_repeats(plan, name)] == ["counted", "copied", "joined"]
+    tasks = [TopologyContext(plan, plan.tasks[name].start) for name in names]
+    assert [task.component for task in tasks if counts_repeats(task)] == ["counted", "copied", "joined"]
 
 
 @pytest.mark.parametrize("old_name", ["app.log.1", "../app.log.1", "app.2026-03-04.log"])

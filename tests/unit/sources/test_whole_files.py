@@ -13,7 +13,9 @@ import pytest
 
 from kit.reading import Keep, keeping, read
 from rainband import EventTime, complete_topology
+from rainband.sinks import FileSink
 from rainband.sources import FileSpout
+from rainband.streams import StreamBuilder
 
 NOON = datetime(2026, 3, 1, 12)
 NOON_NS = pd.Timestamp(NOON).value
@@ -45,6 +47,18 @@ def test_a_field_that_appears_later_is_named_once_unless_the_fields_were_chosen(
     [notice] = notices(FileSpout(f"*.{suffix}"))
     assert notice.startswith("left out of every row: 'coupon'. ")
     assert notices(FileSpout(f"*.{suffix}", outputs=["id", "note"])) == []
+
+
+@pytest.mark.parametrize("suffix", ["jsonl", "csv"])
+def test_a_copy_dead_letters_the_rows_that_would_lose_a_field(suffix):
+    write(f"1.{suffix}", [{"id": "a"}])
+    write(f"2.{suffix}", [{"id": "b", "coupon": None}, {"id": "c", "coupon": "SPRING"}])
+    builder = StreamBuilder("copy")
+    builder.source(FileSpout(f"*.{suffix}"), name="rows").filter(bool).write(FileSink("out"))
+    done = complete_topology(builder.create_topology())
+    assert done.emitted("rows") == [("a",), ("b",)]
+    [letter] = done.emitted("rows", "dead_letters")
+    assert "'coupon' would be lost" in letter[4]
 
 
 @dataclass

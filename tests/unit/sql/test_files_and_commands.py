@@ -61,8 +61,15 @@ def test_a_script_saved_on_windows_with_a_function_and_a_sink():
 def test_a_file_from_a_spreadsheet_gives_the_same_rows():
     clean = run(HOURLY).rows
     untidy = TRIPS.replace(",", ";").replace(".", ",").replace("2024-03-13", "13.03.2024").replace("zone", " Zone")
-    Path("trips.csv").write_text(f"Trips in March\n\n{untidy};;\n", encoding="cp1252", newline="\r\n")
+    Path("trips.csv").write_text(f"Trips in March\n\n{untidy};;\n", encoding="utf-8-sig", newline="\r\n")
     assert run(HOURLY).rows == clean
+
+
+@pytest.mark.slow
+def test_a_query_that_fails_for_undecodable_rows_names_the_encoding():
+    Path("trips.csv").write_text(TRIPS, encoding="cp1252")
+    with pytest.raises(QueryRefused, match="encoding = 'cp1252'"):
+        run(HOURLY)
 
 
 @pytest.mark.slow
@@ -171,8 +178,10 @@ def test_a_field_that_the_guess_has_missed_is_named(capsys, last, field):
 def test_a_nested_field_of_a_later_parquet_file_is_named(capsys):
     parquet.write_table(pa.table({"user": [{"id": 1}]}), "a.parquet")
     parquet.write_table(pa.table({"user": [{"id": 2, "plan": "x"}]}), "b.parquet")
-    command(["sql", "FROM '*.parquet'"])
+    command(["sql", "SELECT user.id FROM '*.parquet'"])
     assert "has the field user.plan," in capsys.readouterr().err
+    command(["sql", "FROM '*.parquet'"])
+    assert "'user.plan' would be lost" in capsys.readouterr().err
 
 
 @pytest.mark.slow

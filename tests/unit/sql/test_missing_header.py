@@ -1,15 +1,16 @@
-"""SQL warns if it takes a row for the header that DuckDB would read as data."""
+"""SQL refuses to take a row for the header that DuckDB would read as data."""
 
 import duckdb
 import pytest
 
+from kit.refusals import refusals_of
 from rainband.sql import Query
 
 pytestmark = pytest.mark.slow
 
 
 @pytest.mark.parametrize(
-    ("text", "warns"),
+    ("text", "is_refused"),
     [
         ("1,tea\n2,milk\n", True),
         ("1,tea\n", True),
@@ -22,17 +23,17 @@ pytestmark = pytest.mark.slow
         ("tea,hot\nmilk,cold\n", False),
     ],
 )
-def test_one_warning_where_duckdb_finds_no_header(tmp_path, text, warns):
+def test_one_refusal_where_duckdb_finds_no_header(tmp_path, text, is_refused):
     (path := tmp_path / "a.csv").write_text(text)
-    assert duckdb.connect().sql(f"SELECT HasHeader FROM sniff_csv('{path}')").fetchall() == [(not warns,)]
-    warnings = Query(f"FROM '{path}' UNION ALL FROM '{path}'").warnings
-    assert ["taken as the header" in warning for warning in warnings] == [True] * warns
+    assert duckdb.connect().sql(f"SELECT HasHeader FROM sniff_csv('{path}')").fetchall() == [(not is_refused,)]
+    problems = refusals_of(Query(f"FROM '{path}' UNION ALL FROM '{path}'").topology("a"))
+    assert ["may be its header or data" in problem for problem in problems] == [True] * is_refused
 
 
 @pytest.mark.parametrize("header", ["true", "false"])
-def test_a_bad_row_keeps_the_warning_and_the_option_ends_it(tmp_path, header):
+def test_a_bad_row_keeps_the_refusal_and_the_option_ends_it(tmp_path, header):
     (path := tmp_path / "a.tsv").write_text("1\ttea\n2\tmilk\n3\ttoo\tmany\n4\trice\n")
-    (warning,) = Query(f"FROM '{path}'").warnings
-    assert "header = false or header = true, with format = 'csv'" in warning
+    (problem,) = refusals_of(Query(f"FROM '{path}'").topology("a"))
+    assert "header = false or header = true, with format = 'csv'" in problem
     table = f"CREATE TABLE a WITH (connector = 'file', path = '{path}', format = 'csv', header = {header})"
-    assert Query(f"{table}; FROM a").warnings == ()
+    assert refusals_of(Query(f"{table}; FROM a").topology("a")) == []

@@ -1,4 +1,4 @@
-"""The notices about columns that are NULL although the records have data."""
+"""Columns that would be NULL although the records have data, and fields that no column would keep."""
 
 import json
 
@@ -8,6 +8,7 @@ import pyarrow.parquet
 import pytest
 
 from kit.queries import cluster_to_kill_in, topology_of, written
+from kit.refusals import refusals_of
 from rainband.sql.running.unmatched import find_similar
 
 ORDER = {"item": "tea", "amount": 3}
@@ -47,20 +48,58 @@ def test_a_misspelt_column_is_named_with_the_key(tmp_path, suffix):
     assert sorted(written()) == [("rice", None), ("rice", None), ("tea", 3)]
 
 
-@pytest.mark.slow
+def run(script):
+    """Return the errors of the dead letters."""
+    with cluster_to_kill_in() as cluster:
+        running = cluster.submit(topology_of(script))
+        running.wait_until(lambda statistics: statistics.drained, 30)
+        return [letter.error for letter in running.dead_letters().letters]
+
+
 @pytest.mark.parametrize(
-    ("record", "advice"),
+    ("suffix", "columns", "result", "is_refused"),
     [
-        ({"schema": {"type": "struct"}, "payload": ORDER}, "add each = 'payload'"),
-        ({"data": {"orders": [ORDER]}}, "add each = 'data.orders'"),
-        ({"op": "c", "before": None, "after": ORDER}, "format = 'debezium-json'"),
-        ({"product": "tea"}, "It has ['product']"),
+        ("jsonl", "ammount BIGINT", "sum(ammount)", True),
+        ("parquet", "ammount BIGINT", "*", True),
+        ("jsonl", "ammount BIGINT", "count(*)", False),
+        ("jsonl", "ammount BIGINT, amount BIGINT", "*", False),
+        ("jsonl", "coupon TEXT", "*", False),
     ],
 )
-def test_a_record_that_no_column_matches_is_found_among_good_ones(tmp_path, record, advice):
-    (notice,) = notices_of(write(tmp_path / "in.jsonl", [*[ORDER] * 1500, record, record, ORDER]))
+def test_a_column_that_the_first_records_spell_otherwise_is_refused(tmp_path, suffix, columns, result, is_refused):
+    path = write(tmp_path / f"in.{suffix}", [ORDER])
+    table = f"CREATE TABLE orders (item TEXT, {columns}) WITH (connector = 'file', path = '{path}')"
+    problems = refusals_of(topology_of(f"{table}; SELECT {result} FROM orders"))
+    assert ["the key 'amount'" in problem for problem in problems] == [True] * is_refused
+
+
+@pytest.mark.slow
+def test_a_wrapped_record_is_dead_lettered_and_one_of_another_kind_is_a_row(tmp_path):
+    advice = {
+        "add each = 'payload'": {"schema": {"type": "struct"}, "payload": ORDER},
+        "add each = 'data.orders'": {"data": {"orders": [ORDER]}},
+        "format = 'debezium-json'": {"op": "c", "before": None, "after": ORDER},
+    }
+    path = write(tmp_path / "in.jsonl", [*[ORDER] * 1500, *advice.values(), {"product": "tea"}])
+    errors = run(f"CREATE TABLE t (item TEXT, amount BIGINT) WITH (connector = 'file', path = '{path}'); FROM t")
+    assert [fix in error for fix, error in zip(advice, errors, strict=True)] == [True] * 3
+    assert written() == [("tea", 3)] * 1500 + [(None, None)]
+
+
+@pytest.mark.slow
+def test_a_record_that_no_column_matches_is_found_among_good_ones(tmp_path):
+    (notice,) = notices_of(write(tmp_path / "in.jsonl", [*[ORDER] * 1500, *[{"product": "tea"}] * 2, ORDER]))
     assert "in.jsonl line 1501" in notice
-    assert advice in notice
+    assert "It has ['product']" in notice
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("suffix", ["jsonl", "csv"])
+def test_a_star_dead_letters_the_rows_that_would_lose_a_field(tmp_path, suffix):
+    write(tmp_path / f"1.{suffix}", [ORDER])
+    write(tmp_path / f"2.{suffix}", [{**ORDER, "coupon": "SPRING"}] * 2)
+    assert ["would be lost" in error for error in run(f"FROM '{tmp_path}/*.{suffix}'")] == [True, True]
+    assert written() == [("tea", 3)]
 
 
 @pytest.mark.slow
