@@ -18,6 +18,7 @@ from kit import mysql_types
 from kit.connectors import check_query, read_bounded, reading, until
 from kit.logins import SECRET, Login, SpoutProbe, check_login
 from kit.notes import Note, notes
+from kit.snapshots import VISITS, check_interrupted_snapshot, count_in_stream
 from rainband import LocalCluster, TopologyBuilder, UsageError
 from rainband.sources import MySqlChanges
 from rainband.sources.mysql import binlog, reader, snapshot, stream
@@ -361,6 +362,17 @@ class MySqlChangesContract:
         assert sorted([row[:2] for row in first + rest if row[3] == "snapshot"]) == keys
         assert {row[:2] for row in rest if row[3] == "update"} == {row[:2] for row in first}
         assert {row[:2]: row[2] for row in first + rest} == {(a, b): int(a in (0, 1, 8, 9)) for a, b in keys}
+
+    def test_an_interrupted_snapshot_holds_the_watermark(self, server, monkeypatch, tmp_path):
+        def add_visits(*visits):
+            rows = [f"({number}, '{seen:%F %T}')" for number, seen in visits]
+            server.run("SET time_zone = '+00:00'", f"INSERT INTO visits VALUES {', '.join(rows)}")
+
+        monkeypatch.setattr(reader, "CHUNK_ROWS", 20)
+        server.run("CREATE TABLE visits (id INT PRIMARY KEY, seen TIMESTAMP)")
+        add_visits(*VISITS)
+        topology = count_in_stream(spout_of(server, "visits", outputs=["id", "seen"], event_time="seen"))
+        check_interrupted_snapshot(topology, reader.ChangeReader, lambda *visit: add_visits(visit), tmp_path)
 
     def test_a_snapshot_that_began_in_ascending_order_continues_so(self, server, monkeypatch):
         monkeypatch.setattr(reader, "CHUNK_ROWS", 2)

@@ -23,6 +23,7 @@ from kit.needs import started
 from kit.notes import Note, notes
 from kit.reading import keeping
 from kit.sinks import tuples
+from kit.snapshots import VISITS, check_interrupted_snapshot, count_in_stream
 from kit.table_sinks import InMongoDb, TableSinkContract
 from rainband import Batch, FailTuple, LocalCluster, TopologyBuilder, TopologyContext, UsageError, run_bolt
 from rainband.editor.previews import Previewer
@@ -30,6 +31,7 @@ from rainband.editor.records import PreviewOrder
 from rainband.messaging.values import decode_rows, encode_rows
 from rainband.sinks import MongoSink
 from rainband.sources import MongoChanges
+from rainband.sources.mongodb.reader import ChangeReader
 from rainband.sql import Query
 from rainband.tables import EnrichBolt, MongoTable, TableUnavailable
 from rainband.testing import check_sink, check_source
@@ -169,6 +171,14 @@ def test_each_change_once_although_the_snapshot_is_interrupted(db, url, collatio
     with reading(spout, position) as read:
         apply(drain(read))
     assert mirror == there
+
+
+def test_an_interrupted_snapshot_holds_the_watermark(db, url, tmp_path):
+    db.rows.insert_many([{"_id": number, "seen": seen} for number, seen in VISITS])
+    topology = count_in_stream(values(url, outputs=["_id", "seen"], event_time="seen"))
+    check_interrupted_snapshot(
+        topology, ChangeReader, lambda number, seen: db.rows.insert_one({"_id": number, "seen": seen}), tmp_path
+    )
 
 
 def test_a_snapshot_of_mixed_ids_uses_the_index(db, url):

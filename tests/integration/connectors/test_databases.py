@@ -13,7 +13,7 @@ from servers import free_port
 from servers.daemon import PASSWORD
 from servers.postgres import LogicalPostgres
 
-from kit import waiting
+from kit import snapshots, waiting
 from kit.chaos import Arena, wait
 from kit.connectors import check_failing, check_query, one_more, piped, read_bounded, reading, serving, survive, until
 from kit.notes import Note, notes
@@ -23,7 +23,7 @@ from rainband.cli.main import run
 from rainband.sinks import MqttSink, SqlSink
 from rainband.sources import FileSpout, PostgresChanges, SqlSpout
 from rainband.sources.postgres import catalog
-from rainband.sources.postgres.reader import UNSTORED_LOOKS
+from rainband.sources.postgres.reader import UNSTORED_LOOKS, ChangeReader
 from rainband.sql import Query
 from rainband.streams import StreamBuilder
 from rainband.testing import check_source
@@ -111,6 +111,20 @@ def test_a_lookup_waits_for_the_snapshot_and_follows_updates_and_deletes(db, tmp
             file.write('{"id": 1}\n{"id": 2}\n')
         running.wait_until(lambda _: len(waiting.written()) == 3, 60)
     assert waiting.written() == [(notes(2999, 3000)[0][1],), ("new",), (None,)]
+
+
+@pytest.mark.parametrize("is_sql", [False, True], ids=["stream", "sql"])
+def test_an_interrupted_snapshot_holds_the_watermark(db, is_sql, tmp_path):
+    db.run("CREATE TABLE visits (id int PRIMARY KEY, seen timestamptz)")
+    columns = map(list, zip(*snapshots.VISITS, strict=True))
+    db.run("INSERT INTO visits SELECT unnest(%s::int[]), unnest(%s::timestamptz[])", *columns)
+    if is_sql:
+        topology = snapshots.count_in_sql(f"connector = 'postgres-changes', url = '{db.url}'")
+    else:
+        topology = snapshots.count_in_stream(PostgresChanges("visits", url=db.url, outputs=["seen"], event_time="seen"))
+    snapshots.check_interrupted_snapshot(
+        topology, ChangeReader, lambda *visit: db.run("INSERT INTO visits VALUES (%s, %s)", *visit), tmp_path
+    )
 
 
 def test_a_bounded_run_reads_the_present_rows_without_a_slot(db):
