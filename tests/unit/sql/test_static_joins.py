@@ -4,12 +4,15 @@ import sqlite3
 from collections import Counter
 from contextlib import closing
 
+import duckdb
 import pytest
+import sqlglot
 
 from kit.changes import keyed, logged
 from kit.queries import Collect, append, bag, cluster_to_kill_in, in_duckdb, outcome, table, topology_of
 from rainband.sql import Query, QueryRefused
 from rainband.sql.planning.clauses import Copies
+from rainband.sql.planning.partner_search import PartnerSearch
 from rainband.sql.planning.planner import Planner
 from rainband.sql.running.store import Store
 
@@ -40,6 +43,12 @@ MATCHES_ONLY = [
     "a, d, e WHERE lower(a.k) = d.k AND a.v = e.id",
     "s AS a, d, e LEFT JOIN a AS b ON b.id = e.id WHERE lower(a.k) = d.k AND a.v = e.id",
     "a, d, c WHERE lower(a.k) = d.k AND a.v = c.id",
+]
+CASTS_BESIDE_KEY = [
+    "CAST(a.k AS BIGINT) <= e.id",
+    "CAST(a.k AS BIGINT) BETWEEN e.id AND e.id + 1",
+    "CAST(a.k AS BIGINT) IN (e.id, e.id + 1)",
+    "abs(CAST(a.k AS BIGINT) - e.id) < 1",
 ]
 CALLS = []
 
@@ -138,6 +147,9 @@ def test_a_copy_fails_only_for_rows_that_reach_the_original(tmp_path, source, fa
         "a CROSS JOIN d ANTI JOIN e ON a.v = e.id + 90 WHERE CAST(a.k AS INT) = d.id",
         "a CROSS JOIN d LEFT JOIN e ON a.v = e.id WHERE e.v = 1 AND CAST(a.k AS INT) = d.id",
         "a CROSS JOIN d LEFT JOIN e ON a.v = e.id + 90 WHERE e.id IS NULL AND CAST(a.k AS INT) = d.id",
+        "a, d, e WHERE a.v + 0 BETWEEN e.id AND e.id + 0.5 AND CAST(a.k AS INT) = d.id",
+        "a, d, e WHERE abs(a.v * 2 - e.id * 2) < 1 AND CAST(a.k AS INT) = d.id",
+        "a, d, e WHERE a.v + 0 IN (e.id, e.id + 200) AND CAST(a.k AS INT) = d.id",
         "a, d, c WHERE a.v = c.id AND CAST(a.k AS INT) = d.id",
         "a, d, c WHERE a.v = c.id AND d.k = c.k AND d.id = a.k",
         "a, d, c WHERE a.v = c.id AND d.id > 0 AND CAST(a.k AS INT) = d.id",
@@ -155,6 +167,38 @@ def test_a_copy_fails_once_for_a_bad_row_and_never_for_one_that_a_table_filters_
         (letter,) = outcome(running).dead
     assert logged() == bag([(1, 1)])
     assert "bad" in str(letter.values)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("condition", CASTS_BESIDE_KEY)
+def test_a_bad_value_beside_the_key_leaves_the_other_conditions_to_filter(tmp_path, condition):
+    rows = [{"id": 1, "k": "1", "v": 1}, {"id": 2, "k": "filtered", "v": 99}, {"id": 3, "k": "bad", "v": 3}]
+    source = f"a, d, e WHERE CAST(a.k AS INT) = d.id AND a.v = e.id AND {condition}"
+    with cluster_to_kill_in() as cluster:
+        running = cluster.submit(topology_of(f"{declare(tmp_path, rows)} SELECT a.id, d.id FROM {source}"))
+        cluster.advance(5)
+        (letter,) = outcome(running).dead
+    assert logged() == bag([(1, 1)])
+    assert "bad" in str(letter.values)
+
+
+@pytest.mark.parametrize("condition", CASTS_BESIDE_KEY)
+def test_a_bad_value_fails_once_and_not_for_each_row_of_the_table(condition):
+    calls = []
+
+    def parse(text: str) -> int:
+        calls.append(text)
+        return int(text)
+
+    search = PartnerSearch("e", {"k"}, {"id"})
+    condition = condition.replace("CAST(a.k AS BIGINT)", "parse(k)").replace("e.id", "id")
+    search.add(sqlglot.parse_one(condition, dialect="duckdb"), lambda value, partner: value)
+    with duckdb.connect() as database:
+        database.create_function("parse", parse)
+        database.execute("CREATE TABLE e AS SELECT range AS id FROM range(1000)")
+        query = f"SELECT {search.write_may_match()} FROM (VALUES ('1'), ('bad'), ('5000')) AS a(k) ORDER BY k"
+        assert database.sql(query).fetchall() == [(True,), (False,), (True,)]
+    assert calls.count("bad") < 20
 
 
 @pytest.mark.slow
