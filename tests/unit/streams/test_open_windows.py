@@ -7,7 +7,7 @@ import pytest
 from rainband import LocalCluster, Sliding, Tumbling, drive_topology
 from rainband.sources import FileSpout, IterableSpout
 from rainband.streams import StreamBuilder
-from rainband.streams.open_windows import KEYS_PER_REPORT
+from rainband.streams.open_windows import KEYS_PER_REPORT, PANES_PER_KEY, OpenWindows
 
 
 def build(kind):
@@ -62,3 +62,21 @@ def test_restored_windows_are_counted(tmp_path, config):
         cluster.advance(10)
         now = running.statistics()
     assert (now.restarts, now.components["panes"].state.keys, now.components["panes"].state.windows) == (1, 3, 15)
+
+
+class ManyPanes:
+    scanned_keys = 0
+
+    def _list_loaded_keys(self):
+        return list(range(KEYS_PER_REPORT))
+
+    def _peek(self, key):
+        self.scanned_keys += 1
+        return [(start, 1) for start in range(100 * PANES_PER_KEY)]
+
+
+def test_a_report_scans_fewer_keys_if_they_have_many_panes():
+    panes = ManyPanes()
+    windows = OpenWindows(Tumbling(1), panes).count(KEYS_PER_REPORT, watermark=0.0, panes_added=0)
+    assert windows == KEYS_PER_REPORT * 100 * PANES_PER_KEY
+    assert panes.scanned_keys == KEYS_PER_REPORT // 100
