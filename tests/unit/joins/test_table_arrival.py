@@ -7,6 +7,7 @@ import pytest
 
 from kit.restless import restless
 from rainband import LocalCluster, Spout
+from rainband.sources import FileSpout
 from rainband.streams import Latest, StreamBuilder
 
 CUSTOMERS = [{"customer": number} for number in range(20)]
@@ -127,19 +128,29 @@ class Silent(Spout):
         pass
 
 
-def test_a_side_input_without_a_value_does_not_stop_a_join_below_it():
+def test_a_join_waits_while_its_table_waits_for_a_value(tmp_path):
+    rules = tmp_path / "rules.jsonl"
+    rules.touch()
     builder = StreamBuilder("cities")
-    rates = Latest(builder.source(Silent(), name="rates"))
-    foreign = builder.source(Polling(), name="foreign").map(lambda row, rate: {"customer": -1}, side=rates)
-    domestic = builder.source(Polling(), name="domestic").map(lambda row: {"customer": row["customer"]})
+    banned = Latest(builder.source(FileSpout(rules, follow=True, outputs=["customer"]), name="rules"), load=dict)
+    allowed = builder.source(Polling()).filter(lambda row, rule: row["customer"] != rule["customer"], side=banned)
     with LocalCluster(virtual_clock=True, record=True) as cluster:
-        running = cluster.submit(join_orders(builder, domestic.merge(foreign)))
-        cluster.advance(2 * Silent.idle_s)
-        assert running.emitted("found") == [(True,)] * len(ORDERS)
+        running = cluster.submit(join_orders(builder, allowed))
+        cluster.advance(5)
+        assert running.emitted("found") == []
+        rules.write_text('{"customer": 0}\n')
+        cluster.advance(5)
+        assert running.emitted("found") == [(order["customer"] != 0,) for order in ORDERS]
+        assert not running.errors()
 
 
 class Dated(Polling):
     event_time = "customer"
+    idle_s = 2
+
+    def open(self, context):
+        super().open(context)
+        self.unread.reverse()  # so that no row is late
 
 
 def join_asof(builder, spout, **options):
@@ -148,30 +159,33 @@ def join_asof(builder, spout, **options):
     return pairs.map(lambda pair: {"customer": pair.key})
 
 
-def sort_customers(builder, source):
-    customers = builder.source(source, name="customers", event_time="customer").key_by("customer")
-    return customers.first(lateness_s=100, name="above")
+def sort_customers(customers, lateness_s=3):
+    return customers.key_by("customer").first(lateness_s=lateness_s, name="above")
 
 
-@pytest.mark.parametrize(
-    ("make_table", "is_complete"),
-    [
-        (lambda builder: join_asof(builder, Dated, lateness_s=100), False),
-        (lambda builder: join_asof(builder, Polling), False),
-        (lambda builder: builder.source(Dated()).key_by("customer").first(lateness_s=100, name="above"), False),
-        (lambda builder: sort_customers(builder, CUSTOMERS), True),
-        (joined_table, True),
-    ],
-    ids=["as-of join", "as-of join without times", "sorted", "sorted and finite", "latest join"],
-)
-def test_a_join_gives_a_notice_if_its_table_is_still_being_sorted(make_table, is_complete):
-    builder = StreamBuilder("cities")
-    with LocalCluster(virtual_clock=True, record=True) as cluster:
-        running = cluster.submit(join_orders(builder, make_table(builder)))
-        cluster.advance(2)
-        assert running.emitted("found") == [(is_complete,)] * len(ORDERS)
-        has_notice = any("which wait in `above`" in error.error for error in running.errors())
-        assert has_notice is not is_complete
+def sort_without_newest(builder):
+    """Nothing in the sorted step needs its watermark to reach the time of the newest row."""
+    rows = builder.source(Dated()).filter(lambda row: row["customer"] < 19)
+    return sort_customers(rows).merge(builder.source(CUSTOMERS[19:], event_time="customer"))
+
+
+SORTED_TABLES = {
+    "as-of join": lambda builder: join_asof(builder, Dated, lateness_s=3),
+    "as-of join without times": lambda builder: join_asof(builder, Polling),
+    "sorted": lambda builder: sort_customers(builder.source(Dated())),
+    "sorted and finite": lambda builder: sort_customers(builder.source(CUSTOMERS, event_time="customer"), 100),
+    "sorted and filtered": sort_without_newest,
+}
+
+
+@pytest.mark.parametrize(("seed", "table"), list(enumerate(SORTED_TABLES)))
+def test_a_join_waits_until_its_table_is_sorted(seed, table):
+    builder = StreamBuilder("cities", {"topology.workers": 1 + seed % 2})
+    with restless(seed), LocalCluster(virtual_clock=True, record=True) as cluster:
+        running = cluster.submit(join_orders(builder, SORTED_TABLES[table](builder)))
+        running.wait_until(lambda _: len(running.emitted("found")) == len(ORDERS), 10)
+        assert running.emitted("found") == [(True,)] * len(ORDERS)
+        assert not running.errors()
 
 
 def read_findings(running, kind):
