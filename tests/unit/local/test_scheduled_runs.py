@@ -6,11 +6,14 @@ from random import Random
 
 import pytest
 
+from kit.refusals import refusals_of
 from kit.restless import restless
 from rainband import Last, ListState, LocalCluster, Sessions, Sliding, StatefulBolt, TopologyBuilder, Tumbling
 from rainband.config.options import KEEP_OPEN
 from rainband.metrics.open_results import describe_open_results
-from rainband.sources import IterableSpout
+from rainband.sinks import FileSink
+from rainband.sources import FileSpout, IterableSpout
+from rainband.sql import Query
 from rainband.streams import StreamBuilder
 from rainband.topology.source_traits import SourceTraits
 
@@ -184,12 +187,13 @@ def test_a_backlog_does_not_wait_for_a_table_that_rests(tmp_path, monkeypatch):
     assert Nights(tmp_path).run(count_by_minute(range(100), [2], idle_s=inf)) == {}
 
 
-def test_an_old_table_does_not_hold_back_a_spout_that_ends_the_input(tmp_path):
+def test_an_old_table_does_not_hold_back_a_spout_that_ends_the_input(tmp_path, monkeypatch):
+    monkeypatch.setattr("rainband.local.cluster._as_only_run", lambda topology: topology)  # as if it had state
     builder = StreamBuilder("shop")
-    orders = read(builder, "orders", [{"user": 1, "at": 5000}, {"user": 1, "at": 5001}])
-    orders.count().final().map(repr).to("totals", lambda total: None)
+    orders = builder.source([{"user": 1, "at": 5000}, {"user": 1, "at": 5001}], event_time="at").key_by("user")
     pairs = orders.asof_join(read(builder, "rates", [{"user": 1, "at": 0}]), lateness_s=0)
-    assert Nights(tmp_path).run(collect(builder, pairs.map(lambda pair: pair.right["at"]))) == {"0": 1}
+    nights = Nights(tmp_path, {KEEP_OPEN: None})
+    assert nights.run(collect(builder, pairs.map(lambda pair: pair.right["at"]))) == {"0": 1}
 
 
 def test_each_run_waits_for_the_new_rows_of_a_table(tmp_path):
@@ -289,15 +293,94 @@ def test_a_run_waits_for_the_real_timers_that_its_rows_have_set(tmp_path, seed):
 
 
 @pytest.mark.parametrize("step", [lambda orders: orders.count().final(), lambda orders: orders.debounce(3600)])
-def test_steps_that_need_an_end_get_it_and_warn_of_windows_beside_them(tmp_path, step):
+def test_steps_that_need_an_end_get_it_but_not_beside_windows(tmp_path, step):
     builder = StreamBuilder("shop")
     orders = read(builder, "orders", [{"user": 1, "at": 0}, {"user": 1, "at": 5}])
-    topology = collect(builder, step(orders))
-    assert topology.warnings == ()
-    assert Nights(tmp_path).run(topology).total() == 1
+    step(orders).write(FileSink(tmp_path / "out"))
+    Nights(tmp_path).run(collect(builder, orders.values()))
+    assert len(read_lines(tmp_path / "out")) == 1
 
     orders.window(Tumbling(60), lateness_s=0).count(name="minutes").print()
     topology = builder.create_topology()
-    (warning,) = topology.warnings
-    assert "closes the windows, pairs and timers of 'minutes' early" in warning
-    assert topology.with_config({KEEP_OPEN: False}).warnings == ()
+    (refusal,) = refusals_of(topology)
+    assert "close the windows, pairs and timers of 'minutes' early" in refusal
+    assert refusals_of(topology.with_config({KEEP_OPEN: False})) == []
+
+
+def test_state_behind_final_is_refused():
+    builder = StreamBuilder("shop")
+    totals = read(builder, "orders", [{"user": 1, "at": 0}]).count(name="totals").final()
+    (refusal,) = refusals_of(collect(builder, totals))
+    assert "'results' keeps state, and would get the totals of 'totals' again" in refusal
+
+
+@pytest.mark.parametrize(
+    ("query", "options", "is_refused"),
+    [
+        ("SELECT name, count(*) FROM sales GROUP BY name", "", True),
+        ("SELECT name, count(*) FROM sales GROUP BY name", ", follow = true", False),
+        ("SELECT upper(name) FROM sales", "", False),
+    ],
+)
+def test_a_query_that_waits_for_the_end_of_its_table_is_refused(tmp_path, query, options, is_refused):
+    (tmp_path / "sales.jsonl").write_text('{"name": "tea"}\n')
+    table = f"CREATE TABLE sales (name TEXT) WITH (connector = 'file', path = '{tmp_path}/sales.jsonl'{options})"
+    topology = Query(f"{table}; {query}").topology()._as_scheduled()
+    assert ["is a table that ends" in refusal for refusal in refusals_of(topology)] == [True] * is_refused
+    assert refusals_of(topology.with_config({KEEP_OPEN: False})) == []
+
+
+def read_lines(folder):
+    return [line for path in folder.glob("*.jsonl") for line in path.read_text().splitlines()]
+
+
+def count_rows(prices):
+    return prices.key_by("item").count().final().map(lambda total: {"item": total[0], "cents": total[1]})
+
+
+# Each has the steps of a table, and what an order of tea and one of jam find after each of the EXPORTS.
+EXPORTS = ["tea,300\njam,200\n", "tea,350\ntea,400\n", "tea,350\ntea,400\n"]
+TABLE_STEPS = {
+    "as it is": (lambda prices: prices, ["300 200", "400 None", "400 None"]),
+    "counted": (count_rows, ["1 1", "2 None", "2 None"]),
+    "sorted": (lambda prices: prices.key_by("item").first(lateness_s=10), ["300 200", "350 None", "350 None"]),
+}
+
+
+def build_pricing(folder, night, steps=TABLE_STEPS["as it is"][0], tasks=1):
+    (folder / "prices.csv").write_text("item,cents\n" + EXPORTS[night])
+    builder = StreamBuilder("shop", {"topology.workers": tasks})
+    rows = [(earlier, item) for earlier in range(night + 1) for item in ("tea", "jam")]
+    orders = builder.source(CatchingUp(rows, outputs=["night", "item"]), name="orders").key_by("item")
+    spout = FileSpout(folder / "prices.csv", outputs=["item", "cents"], event_time=lambda row: int(row["cents"]))
+    prices = builder.source(spout)
+    pairs = orders.latest_join(steps(prices).key_by("item"), parallelism=tasks)
+    priced = pairs.map(lambda pair: f"{pair.left['night']} {pair.key} {pair.right and pair.right['cents']}")
+    return builder, prices, priced
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("seed", "table", "config"),
+    [(0, "as it is", {"topology.state.memory.mb": 16}), (1, "counted", {}), (2, "sorted", {})],
+)
+def test_each_run_reads_a_finite_table_again(tmp_path, seed, table, config):
+    steps, found = TABLE_STEPS[table]
+    nights = Nights(tmp_path, config)
+    expected = Counter()
+    for night, tasks in enumerate([1, 1, 2]):
+        builder, _, priced = build_pricing(tmp_path, night, steps, tasks)
+        tea, jam = found[night].split()
+        expected.update([repr(f"{night} tea {tea}"), repr(f"{night} jam {jam}")])
+        with restless(seed):
+            assert nights.run(collect(builder, priced), kill_after_s=0.05 if night else None) == expected
+        assert nights.notices == []
+
+
+def test_a_table_that_also_feeds_a_sink_is_continued(tmp_path):
+    nights = Nights(tmp_path)
+    for _ in range(2):
+        builder, prices, priced = build_pricing(tmp_path, night=0)
+        prices.write(FileSink(tmp_path / "archive"))
+        nights.run(collect(builder, priced))
+    assert len(read_lines(tmp_path / "archive")) == 2
