@@ -37,4 +37,4 @@ def run_topology(cluster: Cluster, topology: Topology, name: str) -> Cost:
     try:
         return measure_backlog(running)
     finally:
-        running.kill(wait_s=0)
+        running.kill(wait_s=0, drop_state=True)

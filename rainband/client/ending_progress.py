@@ -10,7 +10,6 @@ from rainband.records.requests import GetStatistics, GetTopology
 from rainband.records.statistics import Statistics, TopologySummary
 from rainband.topology.plan import Plan
 from rainband.topology.rules.confirmed_rows import (
-    count_lost_now,
     count_unfinished,
     find_dropped_bolts,
     find_early_spouts,
@@ -33,23 +32,20 @@ class EndingProgress:
     def is_due(self, now: float) -> bool:
         return now >= self.report_at
 
-    def report_kill(self, statistics: Statistics, now: float) -> None:
-        cost = self._describe_cost(count_lost_now(self.plan, statistics.workers), statistics)
-        advice = (
-            f"A second kill with --wait 0 ends it now, and {cost}. "
-            "Next time, kill --savepoint FILE keeps such rows instead of waiting for them"
-        )
-        self._report(statistics, advice, now)
+    def report_kill(self, summary: TopologySummary, statistics: Statistics, now: float) -> None:
+        if summary.kill_obstacle or summary.is_copying:
+            self.report_at = now + REPORT_S
+            log.warning("%s: %s", self.plan.name, summary.kill_obstacle or "keeping its last checkpoint")
+        else:
+            self._report(statistics, "A second kill with --wait 0 ends it now, and keeps them in its checkpoint", now)
 
     def report_drop(self, statistics: Statistics, dropped: Collection[str], now: float) -> None:
         unfinished = count_unfinished(self.plan, statistics.workers)
         bolts = find_dropped_bolts(self.plan, dropped, find_early_spouts(self.plan, statistics.workers))
-        cost = self._describe_cost(sum([unfinished[name] for name in bolts]), statistics)
+        repeats = any(worker.owes_commit for worker in statistics.workers)
+        cost = describe_cost(sum([unfinished[name] for name in bolts]), repeats)
         advice = f"Ctrl-C cancels the deploy, and loses nothing. A deploy with --wait 0 {cost}"
         self._report(statistics, advice, now)
-
-    def _describe_cost(self, lost: int, statistics: Statistics) -> str:
-        return describe_cost(lost, repeats=any(worker.owes_commit for worker in statistics.workers))
 
     def _report(self, statistics: Statistics, advice: str, now: float) -> None:
         self.report_at = now + REPORT_S

@@ -34,12 +34,16 @@ def with_kept_settings(control: Control, request: Submit) -> Submit:
     """The request to replace a topology, with the kept settings in its plan."""
     with contextlib.suppress(TopologyNotFound, TopologyUnreadable):
         running = Plan.decode(expect(control.call(GetTopology(request.name)), TopologySummary).plan)
-        plan = Plan.decode(request.plan)
-        if kept := kept_settings(running.config, plan.config):
-            request = replace(request, plan=replace(plan, config={**plan.config, **kept}).encode())
-        if not request.rollback_to:
-            request = with_state_changes_of(running, request)
+        return with_settings_of(running, request)
     return request
+
+
+def with_settings_of(replaced: Plan, request: Submit) -> Submit:
+    """Add what the request keeps of the plan that it replaces."""
+    plan = Plan.decode(request.plan)
+    if kept := kept_settings(replaced.config, plan.config):
+        request = replace(request, plan=replace(plan, config={**plan.config, **kept}).encode())
+    return request if request.rollback_to else with_state_changes_of(replaced, request)
 
 
 def with_state_changes_of(earlier: Plan, request: Submit) -> Submit:

@@ -1,12 +1,13 @@
-"""Predicts what a deploy does with the rows and timers that wait in the running version. Pure."""
+"""Predicts what a deploy does with the rows that wait in the running version. Pure."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
 from rainband.checkpoints.mapping import StateMapping
+from rainband.checkpoints.moved_functions import find_moved_function
 from rainband.checkpoints.waiting_inputs import WaitingInputs, advise_on_stranded_tuples
-from rainband.records.statistics import Statistics
+from rainband.records.statistics import ComponentStatistics, Statistics
 
 IF_THEY_WAIT = "If they still wait when the old version stops, the deploy is rejected"
 
@@ -18,8 +19,7 @@ def predict_stranded_rows(mapping: StateMapping, statistics: Statistics) -> Iter
         counts = statistics.components.get(name)
         if counts is None or old.kind != "bolt" or name in refused or (name, "") in mapping.dropped:
             continue
-        sorted_rows = counts.state.tuples if counts.state else 0
-        if not (counts.retrying or counts.held or sorted_rows) or old.sink_key is not None:
+        if not has_waiting_rows(counts) or old.sink_key is not None:
             continue
         new = mapping.new.components.get(mapping.component(name))
         if new is None or WaitingInputs(mapping, old, new).may_strand_tuples():
@@ -29,13 +29,14 @@ def predict_stranded_rows(mapping: StateMapping, statistics: Statistics) -> Iter
             yield f"the rows that are being retried in '{name}' would be late after the new step. {IF_THEY_WAIT}"
 
 
-def predict_lost_timers(mapping: StateMapping, statistics: Statistics) -> Iterator[str]:
-    """Yield a warning for each bolt that gives up all timers while some are set. `doubts` covers other changes."""
-    for name, old in sorted(mapping.old.components.items()):
-        new = mapping.new.components.get(mapping.component(name))
-        if new is None or not (old.basis and old.basis.timers) or (new.basis and new.basis.timers):
+def predict_moved_functions(mapping: StateMapping, statistics: Statistics) -> Iterator[str]:
+    """Yield a warning for each bolt whose waiting rows would skip or repeat a function."""
+    for name, counts in sorted(statistics.components.items()):
+        if name not in mapping.old.components or not has_waiting_rows(counts):
             continue
-        counts = statistics.components.get(name)
-        if counts is not None and counts.state is not None and counts.state.timers:
-            fix = f"If its state waits for them, keep {' and '.join(old.basis.timers)} until they have fired"
-            yield f"'{new.id}' no longer handles timers, so {counts.state.timers:,} pending timer(s) never fire. {fix}"
+        if moved := find_moved_function(mapping, name):
+            yield f"{moved.change}. {IF_THEY_WAIT}. {moved.fix}"
+
+
+def has_waiting_rows(counts: ComponentStatistics) -> bool:
+    return bool(counts.retrying or counts.held or (counts.state and counts.state.tuples))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from rainband.records.checkpoints import Checkpoint
-from rainband.records.deploys import KeptVersion
+from rainband.records.deploys import KeptVersion, Versions
 from rainband.records.lineage import Lineage
 from rainband.records.record import Record, Sender
 
@@ -34,6 +34,7 @@ class TopologyBackup(Record, frozen=True, tag="topology_backup"):
     lacks_state: bool = False
     lineage: Lineage | None = None
     source: str = ""  # where a restore has found it: "checkpoint", "savepoint" or "backup"
+    killed: Versions | None = None  # if it was killed. Its versions are in `earlier`, the killed one last
 
 
 class ScheduleReport(Record, frozen=True, tag="schedule_report"):

@@ -61,7 +61,7 @@ class Event(Record, frozen=True):
     text: str
     """What happened, in one line for people."""
     version: int
-    """The version of the topology. Versions start from 1 again after a kill."""
+    """The version of the topology. Versions start from 1 again once a killed topology has been deleted."""
     topology_id: str
     """The id of the run. Pass it to `rainband logs` to read the logs of that run."""
     submitted_at: float

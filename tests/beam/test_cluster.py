@@ -38,7 +38,7 @@ def client(nimbus):
     with Client(nimbus) as connected:
         yield connected
         for summary in connected.topologies():
-            connected.topology(summary.name).kill(wait_s=0)
+            connected.topology(summary.name).kill(wait_s=0, drop_state=True)
 
 
 def submit(nimbus, *arguments):
@@ -116,7 +116,7 @@ def test_a_job_that_is_killed_fails_its_script(client, nimbus, tmp_path, monkeyp
     p = pipeline(f"--rainband_nimbus={nimbus}", "--job_name=job")
     p | beam.Impulse() | beam.Map(lambda _: __import__("time").sleep(600))
     result = p.run()
-    client.topology("job").kill(wait_s=0)
+    client.topology("job").kill(wait_s=0, drop_state=True)
     with pytest.raises(TopologyFailed, match="job was killed before it finished"):
         result.wait_until_finish()
     assert result.state == "CANCELLED"

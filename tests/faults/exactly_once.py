@@ -130,7 +130,7 @@ class CountingRun:
             wait(lambda rest=rest: now() >= rest or self.drained(), HANGS_S)  # type: ignore[misc]
         wait(self.drained, HANGS_S, self.explain)
         found = json.loads(run_script(Path(str(truth.__file__)), str(self.directory), *self.files))
-        self.running.kill(wait_s=0)
+        self.running.kill(wait_s=0, drop_state=True)
         return {
             "equal": found["equal"],
             "lost": found["lost"],

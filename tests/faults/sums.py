@@ -58,7 +58,7 @@ class SumsCase:
         truth = {key: (len(own), sum(own)) for key, own in numbers.items()}
         with contextlib.closing(sqlite3.connect(self.database)) as database:
             found = {key: (count, total) for key, count, total in database.execute("SELECT * FROM sums")}
-        self.running.kill(wait_s=0)
+        self.running.kill(wait_s=0, drop_state=True)
         half = len(self.files) // 2
         early, late = self.files[:half] or [(0, 0)], self.files[half:] or [(0, 0)]
         return {

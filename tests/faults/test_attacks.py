@@ -320,7 +320,7 @@ def test_a08_hostile_bundles(cluster: Arena, kind: str) -> None:
         assert not written
         assert not Path("/tmp/rainband-evil").exists()
         assert [home.name for home in cluster.homes("supervisor-1") if home.name.startswith(name)] == []
-        cluster.client.topology(name).kill(wait_s=0)
+        cluster.client.topology(name).kill(wait_s=0, drop_state=True)
     other.kill()
 
 

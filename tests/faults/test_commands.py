@@ -70,7 +70,7 @@ def test_f47_fifty_clients_submit_one_name(case: Case) -> None:
             thread.join(60 * PATIENCE)
     assert Counter(outcomes) == {"accepted": 1, "the name f47 is in use": CLIENTS - 1}
     assert [t.name for t in cluster.client.topologies()] == [case.name, "f47"]
-    cluster.client.topology("f47").kill(wait_s=0)
+    cluster.client.topology("f47").kill(wait_s=0, drop_state=True)
     case.mended()
     assert case.judge()["again"] == 0
 
@@ -330,7 +330,7 @@ def test_f56_rolling_restart(case: Case) -> None:
     assert {t.name for t in cluster.client.topologies()} == {case.name, *(other.name for other in others)}
     for other in others:
         other.wait_running(60)
-        other.kill(wait_s=0)
+        other.kill(wait_s=0, drop_state=True)
     wait(lambda: {w.pid for w in case.workers()} == before, 15.0, case.explain)
     case.mended()
     verdict = case.judge()

@@ -59,7 +59,7 @@ def outcome(cluster: Arena) -> Iterator[Outcome]:
         all_known = lambda: (s := running.statistics()).acked + s.dead_letters >= module.TOTAL  # noqa: E731
         wait(all_known, 5.0, lambda: str(running.statistics()))
         yield Outcome(directory, module, running.statistics(), running.errors(), cluster.worker_logs())
-        running.kill(wait_s=0)
+        running.kill(wait_s=0, drop_state=True)
 
 
 def test_f36_poison_ends_as_a_dead_letter_and_the_others_flow(outcome: Outcome) -> None:

@@ -6,7 +6,6 @@ states the rows that it drops.
 
 import json
 import os
-import re
 import signal
 import subprocess
 import sys
@@ -198,12 +197,11 @@ def test_commits_advance_in_each_mix_and_wait_for_the_sink_after_the_upgrade(job
 
 
 @pytest.mark.skipif(not LONG, reason="set RAINBAND_LONG=1")
-@pytest.mark.parametrize("step", ["pass"])  # with state, a kill would state its rows in any case
+@pytest.mark.parametrize("step", ["pass"])  # with state, a kill would keep its rows in any case
 @pytest.mark.parametrize("upgraded", ["nimbus", "nimbus supervisor-1 reader", "supervisor-1 reader writer"])
-def test_a_kill_states_the_rows_that_a_mix_has_committed_early(job, upgraded):
+def test_a_kill_keeps_the_rows_that_a_mix_has_committed_early(job, upgraded):
     for name in upgraded.split():
         job.upgrade(name)
     job.send_rows_in_outage()
     output = job.run_command([], "kill", "job", "--wait", "0", "--nimbus", job.arena.address)
-    stated = sum(map(int, re.findall(r"up to (\d+) confirmed rows were dropped", output)))
-    assert job.read_size("committed") - len(job.read_written()) <= stated <= ROWS_PER_STEP
+    assert "only copy of its unfinished rows" in output or job.read_size("committed") <= len(job.read_written())

@@ -179,7 +179,7 @@ def test_f29_damaged_blob_is_never_imported(case: Case, name: str) -> None:
     running.wait_running(60)
     print(f"blob mended: its topology runs after {now() - at:.1f} s; Nimbus was told: {told.note}")
     record_time(now() - at, MENDED_S)
-    running.kill(wait_s=0)
+    running.kill(wait_s=0, drop_state=True)
     case.mended()
     assert case.judge()["again"] == 0
 
@@ -204,7 +204,7 @@ def test_f26_disk_of_nimbus_is_full(tmp_path: Path) -> None:
         arena.client.topology("f26-accepted").wait_running(60)
         print(f"accepted and running {now() - at:.1f} s after there was space")
         record_time(now() - at, SPACE_S)
-        arena.client.topology("f26-accepted").kill(wait_s=0)
+        arena.client.topology("f26-accepted").kill(wait_s=0, drop_state=True)
         assert case.judge()["again"] == 0
         assert case.statistics().restarts == 0
         arena.end_cleanly()
@@ -230,7 +230,7 @@ def test_f26_disk_of_a_supervisor_is_full(tmp_path: Path) -> None:
         arena.client.topology("f26-waiting").wait_running(60)
         print(f"running {now() - at:.1f} s after there was space")
         record_time(now() - at, SPACE_S)
-        arena.client.topology("f26-waiting").kill(wait_s=0)
+        arena.client.topology("f26-waiting").kill(wait_s=0, drop_state=True)
         verdict = case.judge()
         assert {w.pid for w in case.workers()} == before
         assert verdict["again"] <= 1, verdict
@@ -305,12 +305,12 @@ def test_f14_nimbus_killed_at_each_write_of_submit(small: Arena) -> None:
         assert names(small) <= {f"f14-{number}"}
         if names(small):
             small.client.topology(f"f14-{number}").wait_running(60)
-            small.client.topology(f"f14-{number}").kill(wait_s=0)
+            small.client.topology(f"f14-{number}").kill(wait_s=0, drop_state=True)
 
     tried = killed_at_every_write(small, prepare, act, check)
     assert tried > 5
     small.client.topology(f"f14-{tried}").wait_running(60)
-    small.client.topology(f"f14-{tried}").kill(wait_s=0)
+    small.client.topology(f"f14-{tried}").kill(wait_s=0, drop_state=True)
 
 
 @pytest.mark.slow
@@ -330,7 +330,7 @@ def test_f14_nimbus_killed_at_each_write_of_a_command(small: Arena, command: str
     def act(client: Client, number: int) -> None:
         running = client.topology("f14")
         if command == "kill":
-            running.kill(wait_s=0)
+            running.kill(wait_s=0, drop_state=True)
         else:
             running.rebalance(workers=3 - before[-1], wait_s=0, timeout_s=5.0)
 
@@ -345,7 +345,7 @@ def test_f14_nimbus_killed_at_each_write_of_a_command(small: Arena, command: str
     assert tried > 2
     if command == "rebalance":
         assert small.client.topology("f14").statistics().workers_wanted == 3 - before[-1]
-        small.client.topology("f14").kill(wait_s=0)
+        small.client.topology("f14").kill(wait_s=0, drop_state=True)
     else:
         assert names(small) == set()
 
@@ -388,7 +388,7 @@ def test_f27_disk_of_nimbus_fails_or_is_slow(small: Arena) -> None:
     assert names(small) == {"f27-running", "f27-late", "f27-slow"}
     for name in ("f27-late", "f27-slow"):
         small.client.topology(name).wait_running(60)
-        small.client.topology(name).kill(wait_s=0)
+        small.client.topology(name).kill(wait_s=0, drop_state=True)
     assert case.judge()["again"] == 0
     assert case.statistics().restarts == 0
     memory = json.loads((small.state("supervisor-1") / "supervisor.json").read_bytes())

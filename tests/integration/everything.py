@@ -269,7 +269,7 @@ def in_process(built: Topology) -> None:
         running.rebalance(workers=1, parallelism={"count": 4})
         running.deactivate()
         running.activate()
-        running.kill(wait_s=0)
+        running.kill(wait_s=0, drop_state=True)
     with LocalCluster(virtual_clock=True, seed=7, record=True) as cluster:
         handle = cluster.submit(built, sources={"lines": [["a b"]]})
         cluster.advance(31)

@@ -108,7 +108,7 @@ def test_savepoints_backups_and_earlier_versions(arena, tmp_path, capsys):
     assert rainband(arena, "submit", CODE, "--replace", "--", tmp_path) == 0
 
     assert rainband(arena, "savepoint", "totals", savepoint) == 0
-    assert rainband(arena, "kill", "totals", "--yes") == 0
+    assert rainband(arena, "kill", "totals", "--yes", "--drop-state") == 0
     assert "Take another savepoint" in error_of("submit", CODE, "--from", damaged_copy(savepoint), "--", tmp_path)
     assert "Use another backup" in error_of("restore", damaged_copy(backup))
     assert rainband(arena, "submit", CODE, "--from", savepoint, "--", tmp_path) == 0

@@ -250,7 +250,7 @@ def test_too_few_slots_then_the_same_name_then_kill(good: str, nimbus: str, caps
     assert "print" in line
     assert "10,000" in line
     for name in ("good", "many"):
-        assert run(["kill", name, "-w", "0", "--yes", "--nimbus", nimbus]) == 0
+        assert run(["kill", name, "-w", "0", "--drop-state", "--yes", "--nimbus", nimbus]) == 0
     assert names(nimbus, capsys) == []
 
 

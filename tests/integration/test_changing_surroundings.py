@@ -248,7 +248,7 @@ def test_one_job_goes_through_all_changes_without_a_restart(kafka, database, tmp
 
         now = running.statistics()
         assert (now.restarts, [each.pid for each in now.workers]) == (0, [worker.pid])
-        running.kill(wait_s=0)
+        running.kill(wait_s=0, drop_state=True)
 
 
 def python_mirror(database, table, key, column, **options):
@@ -313,7 +313,7 @@ def test_a_renamed_column_is_an_outage_and_a_deploy_loses_nothing(database, make
         assert running.statistics().dead_letters == 0
         if make is python_mirror:
             assert "lack the new field full_name" in str(running.errors())
-        running.kill(wait_s=0)
+        running.kill(wait_s=0, drop_state=True)
 
 
 def test_a_new_snapshot_warns_of_deleted_rows_unless_the_mirror_starts_over(database):
@@ -330,7 +330,7 @@ def test_a_new_snapshot_warns_of_deleted_rows_unless_the_mirror_starts_over(data
         until(lambda: "may stay in a mirror" in str(running.errors()), running.errors)
         running = cluster.submit(topology, replace=True, drop_state=["*"])
         until(lambda: mirrored(database, "again") == [(1, "a")], running.errors)
-        running.kill(wait_s=0)
+        running.kill(wait_s=0, drop_state=True)
 
 
 def test_a_first_snapshot_after_a_deploy_gets_no_warning(database):
@@ -343,7 +343,7 @@ def test_a_first_snapshot_after_a_deploy_gets_no_warning(database):
         until(lambda: mirrored(database, "paused"), running.errors)
         running.wait_until(lambda now: now.emitted, 60)
         assert "new snapshot" not in str(running.errors())
-        running.kill(wait_s=0)
+        running.kill(wait_s=0, drop_state=True)
 
 
 def test_changes_from_before_a_rename_are_dead_letters_and_do_not_stop_the_deploy(database):
@@ -361,4 +361,4 @@ def test_changes_from_before_a_rename_are_dead_letters_and_do_not_stop_the_deplo
         running.activate()
         until(lambda: len(mirrored(database, "backlog")) == 11, running.errors)
         until(lambda: running.statistics().dead_letters == 11_001, running.errors)
-        running.kill(wait_s=0)
+        running.kill(wait_s=0, drop_state=True)

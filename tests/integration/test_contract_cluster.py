@@ -183,7 +183,7 @@ def by_processes():
         assert running.statistics().workers_running == 1
         running.deactivate()
         running.activate()
-        running.kill(wait_s=0)
+        running.kill(wait_s=0, drop_state=True)
         rows = cluster.submit(build("rows", 0), sources={"words": [["a"]] * 20})
         assert rows.wait_drained(timeout_s=60).acked == 20
 

@@ -129,6 +129,10 @@ class Job:
             self.settings[TIMEOUT] = 5
         self.parts = f"FOLDER, NAME, SETTINGS, IS_DOWN = {str(folder), self.name, self.settings, is_down}\n{PARTS}"
 
+    def bring_sink_up(self):
+        self.parts += "\nIS_DOWN = False\n"
+        self.write()
+
     def write(self):
         self.write_spouts({name: source.spout(self) for name, source in self.sources.items()})
 
@@ -291,6 +295,23 @@ def read_nimbus_log(job, cluster):
     return "\n".join(line for log in logs for line in log.read_text().splitlines() if f"{job.name}-" in line)
 
 
+def by_kill_and_replace(*options):
+    """The next version finishes what the kill has left, once the sink is up again."""
+
+    def end(job, cluster):
+        nimbus = submit(job, cluster)
+        code, output = call(job, "kill", job.name, *options, *nimbus)
+        if any(count for source, count in job.count_lost().items() if source not in SPARED[COUNT]):
+            assert "Nimbus keeps the only copy" in output
+        job.bring_sink_up()
+        assert call(job, "submit", job.file, "--replace", *nimbus)[0] == 0
+        wait_for(lambda: not any(job.count_lost().values()), "the rows that the kill has kept")
+        assert call(job, "kill", job.name, "--drop-state", *nimbus)[0] == 0
+        return code, output
+
+    return end
+
+
 def by_python(job, cluster):
     with Client(submit(job, cluster)[1]) as client:
         client.topology(job.name).kill()
@@ -298,7 +319,6 @@ def by_python(job, cluster):
 
 
 def by_rest(job, cluster):
-    """The response comes at once, so the count can only be in the log of Nimbus."""
     address = submit(job, cluster)[1]
     with PageServer(cluster(), Config({"ui.port": 0}), job.folder / "page") as page, Client(address) as client:
         url = f"{page.address}/api/topologies/{job.name}/kill"
@@ -343,11 +363,11 @@ ENDINGS = {
     "kill_by_rest": Ending(by_rest, ALL, 0),
     "drop_state": Ending(by_deploy(), ALL, 0),
     "ctrl_c_twice": Ending(by_two_interrupts, LOCAL, 130),
-    "kill_at_once": Ending(by_kill("--wait", "0"), COUNT, 0),
+    "kill_at_once": Ending(by_kill_and_replace("--wait", "0"), ALL, 0),
     "drop_state_at_once": Ending(by_deploy("--wait", "0"), COUNT, 0),
     "drop_local_state": Ending(by_dropping_local_state, COUNT, 0),
     "ctrl_c_with_sink_down": Ending(by_signal(signal.SIGINT), LOCAL, 130, is_down=True),
-    "kill_with_sink_down": Ending(by_kill(), COUNT, 0, is_down=True),
+    "kill_with_sink_down": Ending(by_kill_and_replace(), ALL, 0, is_down=True),
 }
 COVERING = [
     ("ctrl_c", Job, "own rabbit kafka mqtt redis"),
@@ -486,7 +506,7 @@ def test_an_ending_finishes_confirmed_rows_or_states_their_number(
     assert {path.name for path in job.project.iterdir()} <= {job.file, "parts.py", "__pycache__"}
 
 
-def test_a_kill_states_rows_that_were_confirmed_after_the_last_heartbeat(get_cluster, tmp_path):
+def test_a_kill_keeps_rows_that_were_confirmed_after_the_last_heartbeat(get_cluster, tmp_path):
     webhook = SOURCES["webhook"]()
     job = Job({"webhook": webhook}, tmp_path, is_down=False)
     job.write()
@@ -496,8 +516,10 @@ def test_a_kill_states_rows_that_were_confirmed_after_the_last_heartbeat(get_clu
         running = client.topology(job.name)
         webhook.feed(job)
         running.kill(wait_s=0)
-    counts = re.findall(r"up to (\d+) confirmed rows were dropped", read_nimbus_log(job, get_cluster))
-    assert 0 < 0.8 * job.count_lost()["webhook"] <= sum(map(int, counts)) <= PUSHED
+        assert job.count_lost()["webhook"]
+        running.rollback()
+        wait_for(lambda: not job.count_lost()["webhook"], "the rows that the kill has kept")
+        running.kill(wait_s=0, drop_state=True)
 
 
 STEADY = """
@@ -513,7 +535,7 @@ topology = builder.create_topology()
 """
 
 
-def test_a_kill_without_a_wait_warns_only_of_real_loss_if_the_sink_keeps_up(get_cluster, tmp_path):
+def test_a_kill_without_a_wait_holds_the_name_only_for_unwritten_rows_if_the_sink_keeps_up(get_cluster, tmp_path):
     job = Job({}, tmp_path, is_down=False)
     (job.project / job.file).write_text(job.parts + STEADY)
     address = get_cluster()._processes.cluster.address
@@ -521,5 +543,5 @@ def test_a_kill_without_a_wait_warns_only_of_real_loss_if_the_sink_keeps_up(get_
     wait_for(lambda: job.written("own"), "rows")
     code, output = call(job, "kill", job.name, "--wait=0", "--yes", "--nimbus", address)
     assert code == 0
-    stated = sum(map(int, re.findall(r"up to (\d+) confirmed row", output)))
-    assert stated == len(job.noted("own.acked") - job.written("own"))  # those that a snapshot has found in its input
+    unwritten = job.noted("own.acked") - job.written("own")  # those that a snapshot has found in its input
+    assert ("only copy of its unfinished rows" in output) == bool(unwritten)

@@ -458,7 +458,7 @@ def read_until_drained(cluster, spout, meanwhile=lambda running: None, tasks=1):
     meanwhile(running)
     until(lambda: running.statistics().drained, running.errors)
     numbers = sorted(row[0] for row in kept(running))
-    running.kill(wait_s=0)
+    running.kill(wait_s=0, drop_state=True)
     return numbers
 
 

@@ -100,7 +100,7 @@ def test_spares_become_workers_and_only_then_outlive_their_supervisor(job):
     job.wait_counted()
     assert job.list_workers() == [successor]
     assert not job.list_pids("worker")
-    arena.client.topology("job").kill(wait_s=0)
+    arena.client.topology("job").kill(wait_s=0, drop_state=True)
     wait(lambda: not alive(unused) and len(os.listdir(arena.topologies("supervisor-1"))) == 2)  # the two addresses
 
 

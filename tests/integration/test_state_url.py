@@ -18,6 +18,8 @@ from kit.placed import project_module
 from rainband import LocalCluster, TopologyBuilder
 from rainband.checkpoints.pieces import DamagedFile
 from rainband.checkpoints.storage import DELETED_TOGETHER, MissingFolder, RemoteStateFiles
+from rainband.client.stored_states import was_killed
+from rainband.records.deploys import GetVersions
 from rainband.sinks import FileSink
 
 totalled = project_module("totalled")
@@ -105,5 +107,26 @@ def test_the_files_of_an_ended_version_are_deleted(tmp_path: Path) -> None:
         running.rollback(with_state=True)  # its savepoint must not depend on the deleted files
         running.wait_drained(90)
         assert running.state("total", "k0")["count"] == ROWS // KEYS
-        running.kill()
+        running.kill(drop_state=True)
         wait_for_folders()
+
+
+def test_a_kill_leaves_the_state_in_its_folder_until_it_is_dropped(tmp_path: Path) -> None:
+    state = tmp_path / "state"
+    state.mkdir()
+    builder = TopologyBuilder("totals", config={"topology.state.url": state.as_uri()})
+    builder.set_spout("numbers", Numbers())
+    builder.set_bolt("total", Total()).fields_grouping("numbers", ["key"])
+    with LocalCluster(processes=True, supervisors=1, slots=1) as cluster:
+        running = cluster.submit(builder.create_topology())
+        running.wait_drained(90)
+        running.kill()
+        kept = cluster.call(GetVersions("totals")).earlier[-1]
+        assert (kept.savepoint, kept.shared.url) == (None, state.as_uri())
+        wait(lambda: was_killed(state.as_uri(), "totals"), 60)
+        running.rollback()
+        assert running.wait_drained(90).emitted == 0
+        assert running.state("total", "k0")["count"] == ROWS // KEYS
+        running.kill()
+        running.kill(drop_state=True)
+        wait(lambda: not list(state.iterdir()), 60)

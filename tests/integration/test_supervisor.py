@@ -233,7 +233,7 @@ def test_topology_runs_and_leaves_nothing_behind(cluster: Cluster) -> None:
     assert len(cluster.workers()) == 2
     logs = list((cluster.state / "logs").rglob("worker-*.log"))
     assert any("prepared task" in log.read_text() for log in logs)
-    running.kill(wait_s=0)
+    running.kill(wait_s=0, drop_state=True)
     cluster.wait(lambda: not cluster.workers())
     homes = cluster.state / "topologies"
     cluster.wait(lambda: {path.name for path in homes.iterdir()} == {"control", "nimbus"})

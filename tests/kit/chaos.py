@@ -557,7 +557,7 @@ class Case:
     def kill(self) -> None:
         if not self.gone:
             self.gone = True
-            self.running.kill(wait_s=0)
+            self.running.kill(wait_s=0, drop_state=True)
 
 
 def write_source(path: Path, lines: int = SOURCE_LINES) -> None:

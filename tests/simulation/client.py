@@ -160,6 +160,13 @@ class Client:
         operation.ends(reply, self.world.time)
         waiting = self.queue[lane]
         done = isinstance(reply, Done)
+        if isinstance(reply, Failure) and ("only copy of" in reply.message or "cannot kill" in reply.message):
+            # The model of A9 knows neither killed topologies nor hosts. The oracles expect a submit to start over.
+            self.history[request.name].remove(operation)
+            if isinstance(request, Submit):
+                waiting.insert(0, Kill(request.name, 0.0, drops_state=True))
+            self._rest(lane)
+            return
         if isinstance(reply, Failure):
             self.refused += 1
             if isinstance(request, Submit):

@@ -341,7 +341,8 @@ class Faults(ControlFaults):
 
     def _kill_topology(self, fault: Fault) -> None:
         name = self._name(fault)
-        self.world.client.want(name, Kill(name, fault.size * 3.0), self.world.submission(name))
+        kill = Kill(name, fault.size * 3.0, drops_state=self.world.options.edition < 6)  # earlier hosts send no state
+        self.world.client.want(name, kill, self.world.submission(name))
 
     def _finish_topology(self, fault: Fault) -> None:
         """The same without a wait, so the kill waits while confirmed rows move."""

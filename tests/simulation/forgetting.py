@@ -5,7 +5,7 @@ F1 an offset, or a late ack, passes only finished rows: each of their tuples is 
 F2 in the end, each row is finished and forgotten
 F3 a job on offsets writes a row once, however far its commits lag behind
 F4 a kill without a wait ends when all forgotten rows are finished, or when none has moved for the message timeout
-F5 a kill states at least as many dropped rows as it loses
+F5 a kill that leaves forgotten rows unfinished keeps its checkpoint as their only copy
 
 `Options.forgets` is OFFSETS for a source like Kafka, ACKS for one like RabbitMQ, to which F1 does not apply, or
 LATE_ACKS for the same in a run whose checkpoints end with it. The `Broker` outlives the topologies that read it, so one
@@ -346,12 +346,12 @@ class ForgettingOracle(StateOracle):
             self.wrong("F4", f"a kill drops {len(rows)} rows while they move: {rows[:5]}")
         broker.dropped.update(rows)
 
-    def check_stated_loss(self, stated):
+    def check_kept_rows(self, is_only_copy):
         """F5."""
         rows = self.find_unfinished(self.forgotten, self.broker.finished | self.broker.unsaved)
-        self.note(f"a kill has lost {len(rows)} rows, and stated {stated}")
-        if len(rows) > stated:
-            self.wrong("F5", f"a kill states {stated} dropped rows, but loses {len(rows)}: {rows[:5]}")
+        self.note(f"a kill has left {len(rows)} rows unfinished; only copy: {is_only_copy}")
+        if rows and not is_only_copy:
+            self.wrong("F5", f"a kill lets {len(rows)} forgotten rows expire: {rows[:5]}")
 
     def find_unfinished(self, rows, ends):
         return sorted(row for row in rows if not self.load.has_ended(self.load.spout_of(row), row, 0, ends))

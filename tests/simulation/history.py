@@ -76,6 +76,9 @@ def silent(state: State, restless: bool) -> list[State]:
 def after(state: State, operation: Operation, name: str) -> Iterator[State]:
     """The states after an operation that was answered as it was, done in `state`."""
     request, reply = operation.request, operation.reply
+    if state is None and isinstance(request, Kill) and request.drops_state and isinstance(reply, Done):
+        yield None  # it has deleted what an earlier kill had kept
+        return
     if isinstance(reply, Topologies):
         yield from seen(state, reply, name)
     elif isinstance(reply, Done):

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rainband.nimbus.checkpointing.checkpoint_records import read_checkpoint
+from rainband.nimbus.deploys.killed import read_killed
 from rainband.nimbus.deploys.lifecycle import Phase
 from rainband.nimbus.entries import TopologyEntry, read_entries
 from rainband.nimbus.placement.drains import read_drained
 from rainband.records.placement import Slot, TopologyStatus
-from rainband.records.requests import Done, GetLeftStaged, Kill, Response
+from rainband.records.requests import Kill
 from simulation.control import DAMAGED, POOR
 from simulation.ensemble import SLOW_TICKS
 from simulation.stateful import StateOracle, checkpoints_written
@@ -103,8 +105,8 @@ class Laws:
                 self._bundle(writer, successor.row.topology_id, successor.bundle, decided_at)
         for topology_id in sorted(old.keys() - new.keys() - self.foreign):
             self._removed(topology_id, old[topology_id])
-            if self.world.options.forgets and topology_id not in self.followed.values():
-                self._ask_for_dropped_rows(writer, topology_id)
+            if old[topology_id].row.killed_at is not None and topology_id not in self.followed.values():
+                self._kept(old[topology_id], before, after)
 
     def _bundle(self, writer: NimbusProcess, topology_id: str, digest: str, decided_at: float) -> None:
         """A6: the code of a topology is on two Nimbuses before it is accepted, if two are there."""
@@ -235,15 +237,19 @@ class Laws:
         if self.world.options.forgets and not has_wait and topology_id not in self.followed.values():
             self.world.submitted_topologies[topology_id].oracle.check_kill()
 
-    def _ask_for_dropped_rows(self, nimbus: NimbusProcess, topology_id: str) -> None:
-        """As the client of a kill does. The answer is judged once the workers can neither ack nor write any more."""
-        oracle = self.world.submitted_topologies[topology_id].oracle
-
-        def judge(reply: Response | None) -> None:
-            if isinstance(reply, Done):
-                self.world.after(STOPPED_S, oracle.check_stated_loss, reply.dropped_rows)
-
-        self.world.after(0.0, nimbus.arrive, "laws", GetLeftStaged(topology_id), judge)
+    def _kept(self, old: TopologyEntry, before: dict[str, bytes], after: dict[str, bytes]) -> None:
+        """K1: the write that ends a kill keeps its version, and no other checkpoint than the last."""
+        record = read_killed(after).get(old.name)
+        if record is None or record.running.topology_id != old.topology_id:
+            self.wrong("K1", f"{old.topology_id} is removed without a record")
+            return
+        kept = record.earlier[-1].checkpoint
+        last = read_checkpoint(before, old.topology_id)
+        if kept is not None and last is not None and kept.number < last.number:
+            self.wrong("K1", f"{old.topology_id} keeps checkpoint {kept.number} instead of {last.number}")
+        if self.world.options.forgets:  # once the workers can neither ack nor write any more
+            oracle = self.world.submitted_topologies[old.topology_id].oracle
+            self.world.after(STOPPED_S, oracle.check_kept_rows, bool(record.only_copy_of))
 
     def _in_time(self, old: TopologyEntry, what: str) -> None:
         topology_id = old.topology_id

@@ -5,6 +5,8 @@ from __future__ import annotations
 from random import Random
 from typing import TYPE_CHECKING
 
+from rainband.nimbus.checkpointing.folder_tasks import TaskEnded
+from rainband.nimbus.checkpointing.kept_folders import FolderTask
 from rainband.nimbus.checkpointing.manifests import WRITE_S, FolderCheck, ManifestWrite, WriteResult
 from rainband.records.manifests import Manifest
 from simulation.stateful import StateOracle
@@ -15,6 +17,20 @@ if TYPE_CHECKING:
 FAILS, HANGS = 0.03, 0.003
 USUAL_S = 0.3
 LOSES_PLAN = 0.05
+
+
+class SimFolderTasks:
+    """Marks and deletes the folders of killed topologies at once."""
+
+    def __init__(self) -> None:
+        self.ended: list[TaskEnded] = []
+
+    def begin(self, task: FolderTask) -> None:
+        self.ended.append(TaskEnded(task))
+
+    def take(self) -> list[TaskEnded]:
+        ended, self.ended = self.ended, []
+        return ended
 
 
 class SimManifestWriter:

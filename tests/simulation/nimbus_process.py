@@ -20,7 +20,7 @@ from rainband.records.heartbeats import HeartbeatWanted, SupervisorHeartbeat
 from rainband.records.requests import Failure, Request, Response
 from simulation.disks import Crash, SimBlobs, SimStore
 from simulation.ensemble import ActorClock, Line, SharedStore
-from simulation.manifests import SimManifestWriter
+from simulation.manifests import SimFolderTasks, SimManifestWriter
 from simulation.ports import SimPortChecker
 
 if TYPE_CHECKING:
@@ -138,6 +138,7 @@ class SimService(NimbusService):
         self.process = process
         self._assemble(config, process.clock, opened, cast(Any, server), self._copies_of)
         self._manifests = cast(Any, SimManifestWriter(process))
+        self._folder_tasks = cast(Any, SimFolderTasks())
         self._ports = cast(Any, SimPortChecker(process))
 
     def _copies_of(self, others: Any, wake: Callable[[], None]) -> BundleReplication:

@@ -71,9 +71,13 @@ export class Deploy {
     page.draw();
     try {
       await draft.queue;
-      if (isDryRun) asked.replaces = (await ask("/api/topologies")).topologies.some((one) => one.name === draft.topology);
+      if (isDryRun) {
+        const { topologies, killed = [] } = await ask("/api/topologies");
+        asked.resumes = killed.some((one) => one.name === draft.topology && one.only_copy_of);
+        asked.replaces = asked.resumes || topologies.some((one) => one.name === draft.topology);
+      }
       const order = { name: draft.name, text: draft.text, version: draft.file.version, overwrite: asked.overwrite, replace: asked.replaces, drop_state: asked.handover.dropState, rename_state: asked.handover.renameState };
-      if (isDryRun) [asked.found, asked.now] = [await call("deploy", { ...order, dry_run: true }), asked.replaces && await ask(this.path)];
+      if (isDryRun) [asked.found, asked.now] = [await call("deploy", { ...order, dry_run: true }), asked.resumes ? { components: {} } : asked.replaces && await ask(this.path)];
       else await this.submit(order, asked);
     } catch (error) {
       asked.failed = error;
@@ -123,8 +127,8 @@ export class Deploy {
     const { asked, page } = this;
     if (!asked) return null;
     const { found, now, busy, failed, handover, replaces } = asked;
-    const title = replaces ? `Replace the running ${page.name}` : `Deploy ${page.name}`;
-    const does = !replaces ? "starts it from the beginning of its sources" : now?.status === "INACTIVE" ? "starts it in place of the stopped version" : "replaces the running version";
+    const title = replaces ? `Replace the ${asked.resumes ? "killed" : "running"} ${page.name}` : `Deploy ${page.name}`;
+    const does = !replaces ? "starts it from the beginning of its sources" : asked.resumes ? "continues where it was killed" : now?.status === "INACTIVE" ? "starts it in place of the stopped version" : "replaces the running version";
     const isUnused = failed?.reason === "nothing_to_run";
     const file = /^[\w.-]+$/.test(page.name) ? `${page.name}.sql` : `'${page.name}.sql'`;
     return h("dialog", { key: "deploy", class: "wide", "aria-label": title, ref: (dialog) => dialog.showModal(), onclose: () => { if (this.asked === asked) this.asked = null; page.draw(); } },

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from msgspec.structs import replace
+
 from rainband.config.settings import Config
 from rainband.errors import SavepointOutdated, TopologyNotFound
 from rainband.metrics.diagnosis import sentence
@@ -44,6 +46,19 @@ class Backups:
         return {GetBackup: self._backup, ScheduleReport: self._hear}
 
     def _backup(self, request: GetBackup, now: float, wall: float) -> Response:
+        if (record := self._topologies.killed.get(request.name)) is not None:
+            last = record.earlier[-1]
+            return TopologyBackup(
+                name=request.name,
+                topology_id=last.version.topology_id,
+                at=wall,
+                plan=last.plan,
+                active=False,
+                version=last.version.number,
+                earlier=record.earlier,
+                lineage=record.lineage,
+                killed=replace(record, earlier=()),
+            )
         known = self._topologies.find(request.name)
         entry, row = known.entry, known.entry.row
         if entry.phase is Phase.KILLING:

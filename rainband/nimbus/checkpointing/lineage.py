@@ -2,7 +2,7 @@
 
     submit                           a new lineage
     submit --from, --start-over      a new lineage, whose parent is that of the file
-    deploy, rollback, rebalance      the same lineage
+    deploy, rollback, rebalance      the same lineage, also after a kill
     restore                          the lineage of the backup
 
 A copy of older state that starts inactive is *on hold*: its workers replace the sinks with ones that do nothing, and it
@@ -56,12 +56,24 @@ class UsedSavepoints:
 
 
 def started(
-    row: TopologyRow, plan: Plan, request: Submit, old: TopologyEntry | None, cluster_id: str, is_fresh: bool
+    row: TopologyRow,
+    plan: Plan,
+    request: Submit,
+    old: TopologyEntry | None,
+    cluster_id: str,
+    is_fresh: bool,
+    resumed: Lineage | None = None,
 ) -> TopologyRow:
-    """`row` with its lineage. `old` is the topology that it replaces. For `is_fresh`, see `UsedSavepoints`."""
+    """`row` with its lineage. `old` is the topology that it replaces. For `is_fresh`, see `UsedSavepoints`.
+
+    `resumed` is the lineage of the killed topology that it continues.
+    """
     new_id, start = lineage_id(cluster_id, row.topology_id, row.token), row.start
     if old is not None:
         lineage, is_copy, goes_back = old.lineage, old.row.on_hold or request.with_state, request.with_state
+    elif resumed is not None:
+        lineage = resumed
+        is_copy = goes_back = request.with_state
     elif isinstance(request, Restore):
         lineage, is_copy, goes_back = request.lineage or Lineage(new_id), True, not request.last_of
         if request.starts_over:

@@ -105,10 +105,14 @@ class Manifests:
         if known.entry.topology_id in self._progress:
             self._unfinished[known.entry.topology_id] = known
 
+    def are_written(self, entry: TopologyEntry) -> bool:
+        """Whether the checkpoints of this topology get manifests at present."""
+        return self._is_enabled and bool(entry.state_url) and not entry.row.lacks_manifests
+
     def is_pending(self, known: KnownTopology) -> bool:
         """Whether its last checkpoint must not take effect yet."""
         entry, last = known.entry, known.checkpoints.last
-        if not self._is_enabled or last is None or not entry.state_url or entry.row.lacks_manifests:
+        if last is None or not self.are_written(entry):
             return False
         durable = self._progress_of(entry).durable
         return durable is None or durable.checkpoint.number < last.number or durable.gap != (entry.row.gap or 0)

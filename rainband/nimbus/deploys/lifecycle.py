@@ -26,7 +26,7 @@ class Phase(StrEnum):
 
     RUNNING = "running"  # ACTIVE or INACTIVE
     SAVING = "saving"  # a client takes a savepoint
-    COPYING = "copying"  # spares start or much state is copied for a rebalance, while rows still flow
+    COPYING = "copying"  # spares start, or state is copied and checked for a rebalance, while rows still flow
     REBALANCING = "rebalancing"  # tuples finish or state is copied, before the same tasks are placed again
     MOVING = "moving"  # workers learn the new placements, so that none refuses tuples from an unknown place
     RESCALING = "rescaling"  # it prepares to hand over to a successor with other numbers of tasks
@@ -35,7 +35,7 @@ class Phase(StrEnum):
 
 
 class TopologyEvent(StrEnum):
-    """Commands of users, the end of a wait (ELAPSED), and the discovery that a rescaling is impossible (CANCEL)."""
+    """Commands of users, the end of a wait (ELAPSED), and the discovery that a rebalance is impossible (CANCEL)."""
 
     ACTIVATE = "activate"
     DEACTIVATE = "deactivate"
@@ -77,6 +77,7 @@ TABLE: dict[tuple[Phase, TopologyEvent], StatusChange] = {
     (Phase.COPYING, TopologyEvent.ACTIVATE): StatusChange(TopologyStatus.ACTIVE),
     (Phase.COPYING, TopologyEvent.DEACTIVATE): StatusChange(TopologyStatus.INACTIVE),
     (Phase.COPYING, TopologyEvent.ELAPSED): StatusChange(TopologyStatus.REBALANCING, TopologyAction.PAUSE),
+    (Phase.COPYING, TopologyEvent.CANCEL): StatusChange(None),
     **{(phase, TopologyEvent.KILL): StatusChange(TopologyStatus.KILLED, TopologyAction.START_WAIT) for phase in Phase},
     (Phase.SAVING, TopologyEvent.ELAPSED): StatusChange(None),
     (Phase.REBALANCING, TopologyEvent.ELAPSED): StatusChange(TopologyStatus.REBALANCING, TopologyAction.PLACE_AGAIN),

@@ -7,9 +7,9 @@ import { ask, tell } from "./live.js";
 import { labelOf, problem } from "./words.js";
 
 export class Rollback {
-  /** `ended(done)` is called when the dialog closes, with whether the earlier `version` runs. */
-  constructor(name, version, draw, ended, withState = false) {
-    Object.assign(this, { name, version, draw, ended, path: `/api/topologies/${encodeURIComponent(name)}`, withState, inactive: false });
+  /** `ended(done)` is called when the dialog closes, with whether the earlier `version` runs. `killed` is the last version, if it was killed. */
+  constructor(name, version, draw, ended, withState = false, killed = null) {
+    Object.assign(this, { name, version, draw, ended, path: `/api/topologies/${encodeURIComponent(name)}`, withState, inactive: false, force: false, isKilled: !!killed, undoesKill: killed?.number === version.number });
     this.handover = new Handover(() => this.check());
     this.check();
   }
@@ -23,13 +23,13 @@ export class Rollback {
   }
 
   get trial() {
-    const choices = this.withState ? {} : { drop_state: this.handover.dropState, rename_state: this.handover.renameState };
+    const choices = this.withState ? { force: this.force } : { drop_state: this.handover.dropState, rename_state: this.handover.renameState };
     return { to: this.version.number, with_state: this.withState, ...choices };
   }
 
   check() {
     return this.attempt("Checking what a rollback would do …", async () => {
-      [this.found, this.now] = await Promise.all([tell(`${this.path}/rollback/dry-run`, this.trial), ask(this.path)]);
+      [this.found, this.now] = await Promise.all([tell(`${this.path}/rollback/dry-run`, this.trial), this.isKilled ? { components: {} } : ask(this.path)]);
     });
   }
 
@@ -38,6 +38,10 @@ export class Rollback {
       await tell(`${this.path}/rollback`, { ...this.trial, active: !this.inactive });
       this.ended(true);
     });
+  }
+
+  get losesRows() {
+    return !!this.found?.components.some(({ reason }) => reason === "forgotten_rows");
   }
 
   /** Not every source can read its rows again. */
@@ -53,16 +57,17 @@ export class Rollback {
   view() {
     const { version, found, failed, busy, withState, inactive } = this;
     const choice = (field, text, help) => h("label", { key: field, class: "choice" },
-      h("input", { type: "checkbox", name: field, checked: this[field], disabled: !!busy, onchange: () => { this[field] = !this[field]; if (field === "withState") { this.found = null; this.check(); } else this.draw(); } }), h("span", null, h("strong", null, text), h("small", null, help)));
+      h("input", { type: "checkbox", name: field, checked: this[field], disabled: !!busy, onchange: () => { this[field] = !this[field]; if (field !== "inactive") { this.found = null; this.check(); } else this.draw(); } }), h("span", null, h("strong", null, text), h("small", null, help)));
     return h("dialog", { key: "rollback", class: "wide", ref: (element) => element.showModal(), onclose: () => this.ended(false), "aria-label": "Roll back" },
       h("h2", null, `Roll back to version ${version.number}`),
-      h("p", null, `It ran from ${dayAndClock(version.started_at)} to ${dayAndClock(version.ended_at)}. Another rollback undoes this one.`),
-      busy && h("p", { key: "busy", role: "status" }, busy), found && review(found), found && !withState && this.handover.view(found, this.now, !!busy),
-      choice("withState", "Restore its state", "Resume from that version's final state and source positions. Later rows are reprocessed, so sinks write their results again. Writes and deletes by later versions are not undone."),
-      withState && this.warnings(), choice("inactive", "Leave it paused", "No rows are read until you start it."), failed && problem(failed),
+      h("p", null, `It ran from ${dayAndClock(version.started_at)} to ${dayAndClock(version.ended_at)}. ${this.undoesKill ? "It continues where it was killed." : "Another rollback undoes this one."}`),
+      busy && h("p", { key: "busy", role: "status" }, busy), found && review(found), found && !withState && (!this.undoesKill || found.refused) && this.handover.view(found, this.now, !!busy),
+      !this.undoesKill && choice("withState", "Restore its state", "Resume from that version's final state and source positions. Later rows are reprocessed, so sinks write their results again. Writes and deletes by later versions are not undone."),
+      withState && this.warnings(), withState && (this.force || this.losesRows) && choice("force", "Lose the rows since then", "Their source has forgotten them, so they cannot be read again."),
+      choice("inactive", "Leave it paused", "No rows are read until you start it."), failed && problem(failed),
       h("details", { key: "command" }, h("summary", null, "In a terminal"),
-        h("code", null, `rainband rollback ${this.name} --to ${version.number}${withState ? " --with-state" : this.handover.options}${inactive ? " --inactive" : ""}`)),
+        h("code", null, `rainband rollback ${this.name} --to ${version.number}${withState ? ` --with-state${this.force ? " --force" : ""}` : this.handover.options}${inactive ? " --inactive" : ""}`)),
       h("footer", { key: "footer" }, h("button", { type: "button", onclick: () => this.ended(false) }, "Cancel"),
-        h("button", { type: "button", class: "sure danger", disabled: !!busy || (!withState && !!found?.refused), onclick: () => this.send() }, "Roll back")));
+        h("button", { type: "button", class: "sure danger", disabled: !!busy || (withState ? this.losesRows : !!found?.refused), onclick: () => this.send() }, "Roll back")));
   }
 }

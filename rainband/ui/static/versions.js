@@ -24,6 +24,10 @@ export class VersionsPage {
     ask("/api/me").then((me) => show({ allowed: ["operate", "deploy"].includes(me.role) }), () => {});
   }
 
+  get isKilled() {
+    return !!this.versions.at(-1)?.ended_at;
+  }
+
   view() {
     const rows = [...this.versions].reverse().map((one) => ({
       key: one.number,
@@ -34,7 +38,8 @@ export class VersionsPage {
     return h("article", null, h("header", { class: "title" }, h("h1", { tabindex: -1 }, this.name), tabs(this.name, "versions")),
       this.failed && problem(this.failed), this.done && h("p", { key: "done", class: "advice", role: "status" }, this.done),
       table("Versions", ["Version", "Started", "Ended", "Code", "Savepoint", "Action"], rows),
-      rows.length === 1 && h("p", { class: "none" }, "Earlier versions appear here after you deploy with submit --replace."), this.rollback?.view());
+      this.isKilled && h("p", { key: "killed", class: "advice" }, "This topology was killed. Roll back to its last version to continue where it stopped."),
+      rows.length === 1 && !this.isKilled && h("p", { class: "none" }, "Earlier versions appear here after you deploy with submit --replace."), this.rollback?.view());
   }
 
   ask(version, withState = false) {
@@ -42,6 +47,6 @@ export class VersionsPage {
       if (isDone) this.done = `Rolled back to version ${version.number}.`;
       this.rollback = null;
       this.draw();
-    }, withState);
+    }, withState, this.isKilled && this.versions.at(-1));
   }
 }

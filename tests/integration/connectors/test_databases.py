@@ -460,12 +460,12 @@ def test_a_restore_fails_until_it_starts_over_with_a_new_snapshot(db, tmp_path, 
         saved = db.run("SELECT pg_current_wal_lsn() - '0/0'")[0][0]
         db.add([(2, "b")])
         wait(lambda: db.slot() > saved, 90)
-        rainband("kill", "mirror", "--yes", "-w", 0)
+        rainband("kill", "mirror", "--yes", "--drop-state", "-w", 0)
         rainband("restore", tmp_path / "backup")
         assert "`notes` of mirror needs a new snapshot" in capsys.readouterr().err
         running = arena.client.topology("mirror")
         wait(lambda: (health := running.statistics().health).verdict == "failing" and "were lost" in str(health), 90)
-        rainband("kill", "mirror", "--yes", "-w", 0)
+        rainband("kill", "mirror", "--yes", "--drop-state", "-w", 0)
         db.run("TRUNCATE copy")
         rainband("restore", tmp_path / "backup", "--start-over", "mirror")
         wait_copied(1, 2)

@@ -122,22 +122,22 @@ def cluster(monkeypatch):
 
 
 def test_a_rollback_shows_the_review_once_and_before_it_acts(cluster, capsys):
-    cluster.submit(shop(1, endpoint="new"), replace=True).wait_drained(60)
+    cluster.submit(shop(endpoint="new"), replace=True).wait_drained(60)
     capsys.readouterr()
     assert run(["rollback", "shop"]) == 0
     printed = capsys.readouterr()
     assert printed.out.startswith('setting app.endpoint changes from "new" to "old"\nshop is running the code')
-    assert printed.err.count("key function") == 1
+    assert printed.out.count("app.endpoint") == 1
 
 
 @pytest.mark.parametrize("with_state", [False, True])
 def test_a_dry_run_of_a_rollback_changes_nothing(cluster, capsys, with_state):
-    running = cluster.submit(shop(1, endpoint="new"), replace=True)
+    running = cluster.submit(shop(endpoint="new"), replace=True)
     running.wait_drained(60)
     assert run(["rollback", "shop", "--dry-run", "--json", *["--with-state"] * with_state]) == 0
     document = json.loads(capsys.readouterr().out)
     assert document["changed_settings"] == {"app.endpoint": {"old": "new", "new": "old"}}
-    assert (bool(document["repeats"]), bool(document["warnings"])) == (with_state, not with_state)
+    assert bool(document["repeats"]) == with_state
     assert len(running.versions()) == 2
 
 

@@ -12,6 +12,7 @@ from rainband.client.running import Running, describe_progress, status_text
 from rainband.clock import VirtualClock
 from rainband.errors import ClusterUnavailable, NotReached, RainbandError, TopologyNotFound, UsageError
 from rainband.metrics.health import crash_loop
+from rainband.records.deploys import GetVersions
 from rainband.records.heartbeats import ErrorRecord, WorkerHeartbeat, WorkerState
 from rainband.records.placement import TopologyStatus
 from rainband.records.questions import Answers, GetAnswers, StacksText, WorkerAnswer
@@ -52,6 +53,8 @@ class Cluster:
         if isinstance(request, GetAnswers):
             told = WorkerAnswer("h:1 pid 1", StacksText("File", request.question.token))
             return Answers((told,) if self.clock.now() > 0.3 else ())
+        if isinstance(request, GetVersions):
+            raise TopologyNotFound("none")
         return Done()
 
 

@@ -178,12 +178,13 @@ def test_only_a_deploy_that_changes_a_stored_class_rewrites_the_rows(cluster, de
     assert loaded
 
 
-def test_a_field_that_may_have_been_renamed_is_named_in_a_notice(cluster, deploy):
-    deploy("@dataclass\nclass Cart: euros: int", "memory")
+@pytest.mark.parametrize("storage", ["memory", "disk"])
+def test_a_field_that_may_have_been_renamed_is_refused(cluster, deploy, storage):
+    deploy("@dataclass\nclass Cart: euros: int", storage)
     add(cluster, ("1", "Cart(5)"))
-    deploy("@dataclass\nclass Cart: cents: int = 0", "memory")
-    (notice,) = cluster.topology("job").errors()
-    assert "the stored values of Cart have lost euros, and have the default for cents" in notice.error
+    with pytest.raises(Refused, match=r"Cart has lost euros, and gained cents.*__setstate__"):
+        deploy("@dataclass\nclass Cart: cents: int = 0", storage)
+    assert len(cluster.topology("job").versions()) == 1
 
 
 @pytest.mark.parametrize(

@@ -130,6 +130,10 @@ def count_stated(caplog):
     return sum(map(int, re.findall(r"up to (\d+) confirmed rows were dropped", caplog.text)))
 
 
+def has_kept_rows(caplog):
+    return "was killed with unfinished rows" in caplog.text
+
+
 def find_progress(caplog):
     return [record.getMessage() for record in caplog.records if record.name == "rainband.progress"]
 
@@ -200,13 +204,13 @@ def test_the_positions_of_a_long_outage_take_bounded_memory(cluster, monkeypatch
     assert WORLD.committed == 70
 
 
-def test_with_an_older_nimbus_commits_come_at_the_checkpoint_and_their_rows_are_counted(cluster, monkeypatch, caplog):
+def test_with_an_older_nimbus_commits_come_at_the_checkpoint_and_their_rows_are_kept(cluster, monkeypatch, caplog):
     monkeypatch.setattr(Checkpoint, "waiting_since", None)
     WORLD.down_from = 0
     running = cluster.submit(build(topic()))
     cluster.advance(4)
     running.kill(wait_s=0)
-    assert (WORLD.committed, count_stated(caplog)) == (40, 40)
+    assert (WORLD.committed, has_kept_rows(caplog)) == (40, True)
 
 
 def test_a_local_run_acks_only_written_rows_and_so_drops_none(cluster, caplog):
@@ -215,7 +219,7 @@ def test_a_local_run_acks_only_written_rows_and_so_drops_none(cluster, caplog):
     WORLD.down_from = 40
     trickle(cluster, 4)
     running.kill(wait_s=0)
-    assert (WORLD.acked, count_stated(caplog)) == (list(range(40)), 0)
+    assert (WORLD.acked, has_kept_rows(caplog)) == (list(range(40)), False)
 
 
 def test_a_local_run_obeys_an_explicit_ack_setting(cluster, caplog):
@@ -223,16 +227,16 @@ def test_a_local_run_obeys_an_explicit_ack_setting(cluster, caplog):
     running = cluster.submit(build_local(**{"topology.spout.ack": "saved"}))
     cluster.advance(4)
     running.kill(wait_s=0)
-    assert (len(WORLD.acked), count_stated(caplog)) == (40, 40)
+    assert (len(WORLD.acked), has_kept_rows(caplog)) == (40, True)
 
 
-def test_a_row_that_a_manual_bolt_holds_is_acked_and_counted(cluster, caplog):
+def test_a_row_that_a_manual_bolt_holds_is_acked_and_kept(cluster, caplog):
     WORLD.rows = 41
     running = cluster.submit(build_local(Pairs()))
     cluster.advance(4)
     running.kill(wait_s=0)
     assert (len(WORLD.acked), len(WORLD.written)) == (41, 40)
-    assert "up to 1 confirmed row was dropped" in caplog.text
+    assert has_kept_rows(caplog)
 
 
 HANDOVERS = {
@@ -257,7 +261,7 @@ def test_the_rows_that_a_handover_acks_count_until_they_are_written(cluster, cap
         cluster.advance(40)
         trickle(cluster, 4)
     running.kill(wait_s=0)
-    assert count_stated(caplog) == 40 - len(WORLD.written) == (0 if recovers else 40)
+    assert (has_kept_rows(caplog), len(WORLD.written)) == ((False, 40) if recovers else (True, 0))
 
 
 def test_a_spout_with_too_many_waiting_acks_stops_reading_until_they_are_released(cluster, monkeypatch):
@@ -273,17 +277,15 @@ def test_a_spout_with_too_many_waiting_acks_stops_reading_until_they_are_release
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("make_spout", "cost"), [(Queue, r"drops up to \d+ confirmed rows\."), (topic, "loses nothing, but the next run")]
-)
-def test_a_kill_waits_while_rows_move_and_shows_the_cost_of_not_waiting(cluster, caplog, make_spout, cost):
+@pytest.mark.parametrize("make_spout", [Queue, topic])
+def test_a_kill_waits_while_rows_move_and_says_so(cluster, caplog, make_spout):
     WORLD.rows = 100  # longer than the timeout, and than the client's own wait after it
     running = cluster.submit(build(make_spout(), rate=2, **{TIMEOUT: 5}))
     cluster.advance(2)
     running.kill()
-    assert (WORLD.written, count_stated(caplog)) == (list(range(100)), 0)
+    assert (WORLD.written, has_kept_rows(caplog)) == (list(range(100)), False)
     assert max(len(WORLD.acked), WORLD.committed) == 100
-    assert re.search(rf"finishing up to \d+ rows.*--wait 0.* {cost}.*--savepoint", find_progress(caplog)[0])
+    assert re.search(r"finishing up to \d+ rows.*--wait 0", find_progress(caplog)[0])
 
 
 @pytest.mark.slow
@@ -304,7 +306,11 @@ def test_a_kill_gives_up_when_no_row_moves_or_its_explicit_wait_is_over(cluster,
     running = cluster.submit(build(Queue(), rate=None if wait_s is None else 2, **{TIMEOUT: 3}))
     cluster.advance(2)
     running.kill(wait_s=wait_s)
-    assert 20 < 40 - len(WORLD.written) <= count_stated(caplog)
+    assert len(WORLD.written) < 20
+    WORLD.down_from = 10**9
+    running.rollback()
+    cluster.advance(60)
+    assert sorted(WORLD.written) == list(range(40))
 
 
 @pytest.mark.slow
@@ -322,12 +328,15 @@ def test_dropping_state_waits_while_rows_move_and_shows_the_cost_of_not_waiting(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seconds", [1.4, 3.1, 3.4, 3.7, 4.0])
-def test_a_kill_without_a_wait_does_not_count_the_batch_that_was_just_written(cluster, caplog, seconds):
+def test_a_kill_without_a_wait_and_its_rollback_write_each_row_once(cluster, caplog, seconds):
     WORLD.rows = 100
     running = cluster.submit(build(Queue(), rate=10, **{"topology.checkpoint.interval.secs": 1}))
     cluster.advance(seconds)
     running.kill(wait_s=0)
-    assert 0 <= count_stated(caplog) - len(set(WORLD.acked) - set(WORLD.written)) <= 1
+    assert has_kept_rows(caplog) or set(WORLD.acked) <= set(WORLD.written)
+    running.rollback()
+    cluster.advance(30)
+    assert sorted(WORLD.written) == list(range(100))
 
 
 @pytest.mark.slow

@@ -41,10 +41,14 @@ def deploy(monkeypatch):
 @pytest.mark.parametrize("kind", KINDS)
 def test_fields_may_be_added_removed_and_reordered(deploy, kind):
     stored = dumps(deploy(f"{kind} cents: int; items: int; note: str").Cart(cents=500, items=2, note="x"))
-    new = deploy(f"{kind} items: int; cents: int; coupons: tuple = {KINDS[kind]}")
+    new = deploy(f"{kind} items: int; cents: int")
     cart = pickle.loads(stored)
-    assert (cart.cents, cart.items, cart.coupons, hasattr(cart, "note")) == (500, 2, (), False)
-    assert cart == new.Cart(cents=500, items=2)
+    assert (cart, hasattr(cart, "note")) == (new.Cart(cents=500, items=2), False)
+    new = deploy(f"{kind} note: str; items: int; cents: int; coupons: tuple = {KINDS[kind]}")
+    assert pickle.loads(stored) == new.Cart(cents=500, items=2, note="x", coupons=())
+    deploy(f"{kind} items: int; cents: int; coupons: tuple = {KINDS[kind]}")
+    with pytest.raises(ClassChanged, match="Cart has lost note, and gained coupons"):
+        pickle.loads(stored)
     deploy(f"{kind} cents: int; owner: str")
     with pytest.raises(ClassChanged, match="owner"):
         pickle.loads(stored)

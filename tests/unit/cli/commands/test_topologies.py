@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-import io
 import json
-import sys
 
 import msgspec
 import pytest
 
 from rainband import Bolt, LocalCluster, Sink, Spout, TopologyBuilder
 from rainband.cli import options
-from rainband.cli.commands.topologies import described_moves, lost_by_kill, moved_tasks
+from rainband.cli.commands.topologies import described_moves, moved_tasks
 from rainband.cli.main import run
 from rainband.cli.submitting.guarantees import report_guarantee
 from rainband.client.running import attributed
@@ -19,7 +17,6 @@ from rainband.errors import NotReached
 from rainband.metrics.diagnosis import diagnose
 from rainband.metrics.health import with_health
 from rainband.metrics.trends import Lately
-from rainband.records.checkpoints import CheckpointPart
 from rainband.records.heartbeats import ErrorRecord, TaskCount, WorkerHeartbeat, WorkerState
 from rainband.records.placement import Assignment, Executor, Placement, Slot, TopologyStatus
 from rainband.records.requests import Shutdowns
@@ -28,16 +25,8 @@ from rainband.sinks import PrintSink
 from rainband.topology.plan import ComponentPlan, Plan
 
 
-class Terminal(io.StringIO):
-    def isatty(self) -> bool:
-        return True
-
-
 class Cluster:
     """Stands for the client and for the running topology."""
-
-    def __init__(self) -> None:
-        self.killed = 0
 
     def topology(self, name: str) -> Cluster:
         return self
@@ -47,26 +36,8 @@ class Cluster:
         beat = WorkerHeartbeat("flow-1-1", 6700, 0, 0, 0, WorkerState.RUNNING, tasks=tasks, positions={1: b"17"})
         return Statistics("flow", workers=(beat,))
 
-    def kill(self, wait_s: float | None, timeout_s: float | None, savepoint: str | None) -> None:
-        self.killed += 1
-
     def _shutdowns(self, timeout_s: float) -> Shutdowns:
         return Shutdowns()
-
-
-@pytest.mark.parametrize(
-    ("typed", "killed", "said"),
-    [("n\n", 0, "flow was not killed\n"), ("y\n", 1, "flow killed after 0.0 s; the position of lines is deleted\n")],
-)
-def test_kill_asks_at_a_terminal(typed: str, killed: int, said: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    cluster, screen = Cluster(), Terminal()
-    monkeypatch.setattr(options, "connect", lambda *given: cluster)
-    monkeypatch.setattr(sys, "stdin", Terminal(typed))
-    monkeypatch.setattr(sys, "stdout", screen)
-    assert run(["kill", "flow"]) == 0
-    assert cluster.killed == killed
-    assert "Kill flow? Then the position of lines is deleted." in screen.getvalue()
-    assert said in screen.getvalue()
 
 
 def test_loglevel_fails_if_no_worker_responds(monkeypatch, capsys):
@@ -77,14 +48,6 @@ def test_loglevel_fails_if_no_worker_responds(monkeypatch, capsys):
     monkeypatch.setattr(options, "connect", lambda *given: Silent())
     assert run(["loglevel", "flow", "debug"]) == NotReached.exit_code
     assert "Those that start within 10m get the level DEBUG" in capsys.readouterr().err
-
-
-def test_kill_says_that_state_is_forgotten() -> None:
-    part = CheckpointPart(7, 1, (1, 2), ())
-    beat = WorkerHeartbeat("flow-1-1", 6700, 0, 0, 0, WorkerState.RUNNING, part=part)
-    lost = lost_by_kill(Statistics("flow", workers=(beat,)))
-    assert lost == "its state and the positions of its spouts are deleted"
-    assert lost_by_kill(Statistics("flow")) == ""
 
 
 @pytest.mark.parametrize(
@@ -169,6 +132,9 @@ class Crashing:
 
     beat = WorkerHeartbeat("flow-1-1", 6700, 0, 0, 0, WorkerState.CRASHED, restarts=4, note="exit code 1")
     error = ErrorRecord("bolt", 2, "h", 6700, 0.0, "ValueError: no\nsuch file")
+
+    def killed_topologies(self):
+        return ()
 
     def topologies(self) -> tuple[TopologySummary, ...]:
         return (TopologySummary("flow", "flow-1-1", TopologyStatus.ACTIVE, 1, 2, 2, 5.0),)

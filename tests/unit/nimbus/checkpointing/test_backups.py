@@ -18,7 +18,16 @@ from rainband.messaging.rpc import error_of
 from rainband.nimbus.core import NimbusCore
 from rainband.records.backups import SCHEDULED, ScheduleReport
 from rainband.records.deploys import GetVersions
-from rainband.records.requests import Deactivate, Failure, GetStatistics, GetTopology, Submit, TakeSavepoint
+from rainband.records.requests import (
+    Deactivate,
+    Failure,
+    GetStatistics,
+    GetTopology,
+    Kill,
+    ListTopologies,
+    Submit,
+    TakeSavepoint,
+)
 from rainband.sources import IterableSpout
 
 
@@ -172,3 +181,17 @@ def test_a_rollback_to_code_that_nimbus_has_lost_says_what_to_do():
     with pytest.raises(Refused, match="lost the code of version 1 of wc") as refusal:
         rollback_target(nimbus, "wc", 1, with_state=False)
     assert "submit --replace" in refusal.value.fix
+
+
+def test_a_killed_topology_outlasts_its_leader_and_is_restored_as_killed(tmp_path):
+    old, new, path = Nimbus(), Nimbus(), tmp_path / "backup"
+    topology_id = old.submit(word_count())
+    old.call(heartbeat("a", beat(topology_id, positions={5: b"\x07"})))
+    old.call(Kill("wc", 0.0))
+    old.core = NimbusCore(old.core._store, old.blobs, {}, 0.0)
+    assert write_backup(path, ["wc"], old, True, pytest.fail) == {"wc": ""}
+    (topology,), _ = read_backup(path)
+    Restorer(new, path, pytest.fail).restore_killed(topology)
+    assert new.call(GetVersions("wc")) == old.call(GetVersions("wc"))
+    assert new.call(GetVersions("wc")).earlier[-1].positions == {5: b"\x07"}
+    assert not new.call(ListTopologies()).topologies

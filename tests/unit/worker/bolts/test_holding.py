@@ -665,11 +665,11 @@ class ConfirmedNumbers(Numbers):
         """Its source would forget the row now."""
 
 
-def test_a_kill_states_how_many_confirmed_rows_were_still_held(cluster, caplog):
+def test_a_kill_keeps_the_confirmed_rows_that_were_still_held(cluster, caplog):
     running = cluster.submit(chain(Batcher(), spout=ConfirmedNumbers))
     cluster.advance(2)
     running.kill(wait_s=2)
-    assert "up to 10 confirmed rows were dropped" in caplog.text
+    assert "was killed with unfinished rows" in caplog.text
 
 
 def test_the_driver_steps_through_held_tuples_and_their_timeouts():

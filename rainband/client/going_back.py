@@ -1,0 +1,37 @@
+"""Refuses a return to earlier state that would lose the rows which a source has forgotten since."""
+
+from __future__ import annotations
+
+from rainband.client.blobs import Control, expect
+from rainband.errors import Refused
+from rainband.errors.kinds import with_reason
+from rainband.records.deploys import GetVersions, KeptVersion, Versions
+from rainband.records.requests import GetTopology
+from rainband.records.statistics import TopologySummary
+from rainband.topology.plan import Plan
+from rainband.topology.rules.confirmed_rows import list_one_way_spouts
+
+FORGOTTEN_ROWS = "forgotten_rows"
+
+
+def find_forgotten_sources(control: Control, name: str, target: KeptVersion) -> list[str]:
+    """Return the spouts that cannot repeat what the versions after `target` have read."""
+    versions = expect(control.call(GetVersions(name)), Versions)
+    plans = [Plan.decode(kept.plan) for kept in versions.earlier if kept.version.number > target.version.number]
+    if not versions.is_killed:
+        summary = expect(control.call(GetTopology(name)), TopologySummary)
+        running = Plan.decode(summary.plan)
+        if not (summary.awaits_first_run and running.has_state):  # without a checkpoint, it has confirmed nothing
+            plans.append(running)
+    return sorted({spout for plan in plans for spout in list_one_way_spouts(plan)})
+
+
+def check_can_go_back(control: Control, name: str, target: KeptVersion) -> None:
+    """Raises Refused if the state of `target` lacks rows that no source sends again."""
+    if spouts := find_forgotten_sources(control, name, target):
+        what = (
+            f"the state of version {target.version.number} of {name} lacks the rows that {', '.join(spouts)} has read "
+            "since, and their source has forgotten them"
+        )
+        fix = "To keep those rows, roll back without --with-state. To lose them, add --force"
+        raise with_reason(Refused(what, fix), FORGOTTEN_ROWS)
