@@ -74,9 +74,7 @@ def ack_warnings(plan: Plan, name: str, component: object, defines_ack: bool) ->
         yield (
             f"spout '{name}': with state or a sink, ack() may come before the bolts have run, so set {SPOUT_ACK} to "
             '"processed" in its config if ack() removes something that they read, such as a file. If the row carries '
-            'all its data, as from a queue, "saved" repeats fewer rows on a cluster or with --state. Do not set '
-            '"saved" for a local run without --state, where it lets a crash lose rows: by default, such a run acks '
-            "only finished rows"
+            'all its data, as from a queue, "saved" repeats fewer rows'
         )
     elif setting == PROCESSED and not acks_when_processed(plan, name, component):
         yield f"spout '{name}': {SPOUT_ACK} has no effect on a spout that can seek and has no ack or fail. Remove it"
