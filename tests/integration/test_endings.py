@@ -50,6 +50,7 @@ class Idle(Spout):
         pass
 
 class Own(Idle):
+    delivery_guarantee = "its rows repeat"
     next = 0
 
     def next_tuple(self):
@@ -261,6 +262,20 @@ def by_two_interrupts(job, cluster):
     return run_here(job, [*RAINBAND, "local", job.file], interrupt_twice)
 
 
+def then_resume(end):
+    """Run the job once more, with a sink that works. It finishes the rows that the first run has kept."""
+
+    def end_and_resume(job, cluster):
+        code, output = end(job, cluster)
+        assert (job.project / f"{job.name}.state").exists()
+        job.parts += "\nIS_DOWN = False"
+        job.write()
+        assert call(job, "local", job.file, "--for", "3")[0] == 0
+        return code, output
+
+    return end_and_resume
+
+
 def by_time_limit(job, cluster):
     seconds = 30 if os.environ.get("RAINBAND_LONG") else 5
     return run_here(job, [*RAINBAND, "local", job.file, "--for", str(seconds)], lambda process, log: None)
@@ -362,11 +377,11 @@ ENDINGS = {
     "kill_in_python": Ending(by_python, ALL, 0),
     "kill_by_rest": Ending(by_rest, ALL, 0),
     "drop_state": Ending(by_deploy(), ALL, 0),
-    "ctrl_c_twice": Ending(by_two_interrupts, LOCAL, 130),
+    "ctrl_c_twice": Ending(then_resume(by_two_interrupts), ALL, 130),
     "kill_at_once": Ending(by_kill_and_replace("--wait", "0"), ALL, 0),
     "drop_state_at_once": Ending(by_deploy("--wait", "0"), COUNT, 0),
     "drop_local_state": Ending(by_dropping_local_state, COUNT, 0),
-    "ctrl_c_with_sink_down": Ending(by_signal(signal.SIGINT), LOCAL, 130, is_down=True),
+    "ctrl_c_with_sink_down": Ending(then_resume(by_signal(signal.SIGINT)), ALL, 130, is_down=True),
     "kill_with_sink_down": Ending(by_kill_and_replace(), ALL, 0, is_down=True),
 }
 COVERING = [
@@ -392,7 +407,7 @@ WHOLE_TABLE = [
     (name, kind, sources)
     for name, ending in ENDINGS.items()
     for kind, sources in JOBS
-    if kind is Job or not (ending.is_down or (kind is LakeJob and ending.rule != ALL))
+    if kind is Job or not (ending.is_down or name == "ctrl_c_twice" or (kind is LakeJob and ending.rule != ALL))
 ]
 
 
@@ -442,13 +457,15 @@ Step = Hung
 """
 
 
-def test_a_call_that_never_returns_delays_an_interrupt_by_the_message_timeout_and_its_rows_are_stated(tmp_path):
+def test_a_call_that_never_returns_delays_an_interrupt_by_the_message_timeout_and_its_rows_are_kept(tmp_path):
     job = Job({"own": SOURCES["own"]()}, tmp_path, is_down=True)
     job.parts += HUNG
     job.write()
     code, output = by_signal(signal.SIGINT)(job, None)
     assert code == 130
-    assert re.search(r"after the interrupt.* confirmed rows? (was|were) dropped", output)
+    assert "after the interrupt" in output
+    assert "dropped" not in output
+    assert (job.project / f"{job.name}.state").exists()
 
 
 UNTIL_FINISHED = """

@@ -20,11 +20,13 @@ class WriteIds(Bolt):
             file.write(f"{tup[0]}\n")
 
 
-def keeping(spout, tasks=1, config=None, bolt=None):
+def keeping(spout, tasks=1, config=None, bolt=None, holds_at_gaps=False):
+    """Most tests of a source check how it goes on after a gap, so by default the topology does not hold there."""
     builder = TopologyBuilder("reading", config={"topology.checkpoint.interval.secs": 0.2, **(config or {})})
     builder.set_spout("rows", spout, parallelism=tasks)
     builder.set_bolt("keep", bolt or Keep()).global_grouping("rows")
-    return builder.create_topology()
+    topology = builder.create_topology()
+    return topology if holds_at_gaps else topology._accepting_gaps()
 
 
 def note_row(seen, row):

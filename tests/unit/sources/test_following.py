@@ -212,7 +212,7 @@ def test_a_link_that_moves_to_a_longer_copy_continues_there(cluster, tmp_path):
 @pytest.mark.parametrize("follow", [True, False])
 def test_a_file_that_was_overwritten_meanwhile_is_a_gap(cluster, tmp_path, follow):
     (path := tmp_path / "a.log").write_text("old\n")
-    topology = keeping(FileSpout(path, follow=follow))
+    topology = keeping(FileSpout(path, follow=follow), holds_at_gaps=True)
     running = cluster.submit(topology)
     cluster.advance(1)
     running.kill(wait_s=0, savepoint=tmp_path / "saved")
