@@ -552,12 +552,13 @@ def test_in_sql_a_numeric_that_its_type_rounds_is_a_finding(db, how):
     assert "column price have more decimals than its type DECIMAL(38,9)" in reasons[0]
 
 
-def test_in_sql_another_key_than_that_of_the_table_is_reported(db):
+def test_in_sql_another_key_than_that_of_the_table_is_refused(db):
     how = f"connector = 'postgres-changes', url = '{db.url}', slot = 'keys'"
     query = Query(f"CREATE TABLE notes (id INT, text TEXT PRIMARY KEY) WITH ({how}); SELECT count(*) FROM notes")
-    with LocalCluster() as cluster:
-        (notice,) = until(cluster.submit(query.topology()).errors)
-    assert "by (text), but in PostgreSQL it has the key (id)" in notice.error
+    with LocalCluster(raise_errors=False) as cluster:
+        refusal, *_ = until(cluster.submit(query.topology()).errors)
+    assert "by (text), but in PostgreSQL it has the key (id)" in refusal.error
+    assert db.run("SELECT 1 FROM pg_replication_slots WHERE slot_name = 'keys'") == []
 
 
 def test_in_sql(db):
