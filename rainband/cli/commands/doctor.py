@@ -125,15 +125,20 @@ def check_ports(config: Config) -> Iterator[Finding]:
 
 def check_nimbus(config: Config) -> Iterator[Finding]:
     """Check whether a Nimbus answers. If none does, that may be intended, so it is only a warning."""
-    seeds = ", ".join(options.seeds_of(config))
+    from rainband.client.client import Client
+    from rainband.messaging.keys import Keys, cluster_keys, has_own_key
+
+    seeds = options.seeds_of(config)
     try:
-        with options.client_of(config) as client:
+        # The doctor changes nothing, so it does not create this user's key.
+        keys = cluster_keys(config["keys.dir"]) if config["keys.dir"] or has_own_key() else Keys.generate(is_local=True)
+        with Client(*seeds, keys=keys, timeout_s=config["nimbus.client.timeout.secs"]) as client:
             cluster = client.cluster()
     except NotAllowed as error:
         yield Finding("nimbus", "bad", error.message, error.fix)
         return
     except RainbandError:
-        yield Finding("nimbus", "warn", f"no Nimbus is responding at {seeds}", "start one: rainband up")
+        yield Finding("nimbus", "warn", f"no Nimbus is responding at {', '.join(seeds)}", "start one: rainband up")
         return
     alive = [s for s in cluster.supervisors if s.alive]
     yield Finding(

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from rainband.cli.commands.doctor import Finding, check_zookeeper
+from rainband.cli.commands.doctor import Finding, check_nimbus, check_zookeeper
 from rainband.config.settings import Config
 
 
@@ -16,6 +16,13 @@ def test_credentials_that_the_first_nimbus_makes_are_no_fault(tmp_path: Path, mo
     assert (found.state, found.text) == ("warn", "there are no ZooKeeper credentials yet")
     assert found.fix.startswith("The first Nimbus of this user creates them")
     assert not list(tmp_path.rglob("*.auth"))
+
+
+def test_no_key_is_created(tmp_path, monkeypatch):
+    monkeypatch.setenv("HOME", str(tmp_path))
+    (found,) = check_nimbus(Config.layer({"nimbus.seeds": ["127.0.0.1:1"], "nimbus.client.timeout.secs": 0.1}))
+    assert (found.state, found.text) == ("warn", "no Nimbus is responding at 127.0.0.1:1")
+    assert not list(tmp_path.iterdir())
 
 
 def test_credentials_that_were_named_and_are_not_there_are_one(tmp_path: Path) -> None:
