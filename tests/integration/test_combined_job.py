@@ -48,7 +48,7 @@ def run_through_trouble(shop, **options):
         return running
 
     with LocalCluster(**options) as cluster:
-        submit(parallelism=1)
+        submit(parallelism=1).wait_until(lambda statistics: statistics.components["records-sink"].executed, WAIT_S)
         send_for_a_while()
         for parallelism, is_edited in [(3, False), (2, True)]:
             running = submit(parallelism, is_edited, replace=True)

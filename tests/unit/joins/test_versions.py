@@ -11,6 +11,7 @@ from rainband.sinks import PrintSink
 from rainband.sources import KafkaSpout, PostgresChanges
 from rainband.sql import Query
 from rainband.streams import StreamBuilder
+from rainband.topology import stateful
 
 SCRIPT = """
     CREATE TABLE prices (item TEXT, since TIMESTAMPTZ, cents INT, PRIMARY KEY (item, since),
@@ -145,3 +146,28 @@ def test_a_truncate_removes_all_versions():
         change(job, "delete", 30)
         order(job, 22, 40)
         assert find_prices(job) == [20, None]
+
+
+@pytest.mark.parametrize("config", [{}, {"topology.state.memory.mb": 8}], ids=["in memory", "on disk"])
+def test_a_stored_plan_without_versions_runs_and_can_be_replaced_both_ways(config, monkeypatch):
+    def omit_versions(describe):
+        return lambda bolt: {name: value for name, value in describe(bolt).items() if name != "_versions"}
+
+    with monkeypatch.context() as patch:
+        for name in ("states_of", "state_kinds_of"):
+            patch.setattr(stateful, name, omit_versions(getattr(stateful, name)))
+        stored = build_with_bolt().with_config(config)
+        with drive_topology(stored) as job:
+            for hour in (10, 20):
+                change(job, "insert", hour, cents=hour)
+            advance_to(job, 25)
+            job.kill_worker()
+            patch.undo()
+            job.deploy(build_with_bolt().with_config(config))
+            change(job, "insert", 30, cents=30)
+            change(job, "delete", 30)
+            order(job, 40)
+            advance_to(job, 45)
+            patch.setattr(stateful, "states_of", omit_versions(stateful.states_of))
+            job.deploy(build_with_bolt().with_config(config))
+            assert find_prices(job) == [20]

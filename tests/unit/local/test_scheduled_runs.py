@@ -320,12 +320,14 @@ def test_state_behind_final_is_refused():
         ("SELECT name, count(*) FROM sales GROUP BY name", "", True),
         ("SELECT name, count(*) FROM sales GROUP BY name", ", follow = true", False),
         ("SELECT upper(name) FROM sales", "", False),
+        ("SELECT name, count(*) FROM sales JOIN items USING (name) GROUP BY name", ", follow = true", False),
     ],
 )
 def test_a_query_that_waits_for_the_end_of_its_table_is_refused(tmp_path, query, options, is_refused):
     (tmp_path / "sales.jsonl").write_text('{"name": "tea"}\n')
     table = f"CREATE TABLE sales (name TEXT) WITH (connector = 'file', path = '{tmp_path}/sales.jsonl'{options})"
-    topology = Query(f"{table}; {query}").topology()._as_scheduled()
+    items = f"CREATE TABLE items (name TEXT) WITH (connector = 'file', path = '{tmp_path}/sales.jsonl')"
+    topology = Query(f"{table}; {items}; {query}").topology()._as_scheduled()
     assert ["is a table that ends" in refusal for refusal in refusals_of(topology)] == [True] * is_refused
     assert refusals_of(topology.with_config({KEEP_OPEN: False})) == []
 

@@ -149,11 +149,12 @@ def test_sql_advises_no_lateness_for_rows_of_a_window_that_the_last_run_has_clos
     assert "INTERVAL" not in job.printed
 
 
-def test_a_sql_table_that_is_not_followed_ends_with_a_warning(job):
+def test_a_sql_table_that_is_not_followed_needs_a_choice(job):
     job.write_query(follow=False)
     append(job.log, lines(1, 2, 61))
-    assert sorted(job.run()) == [1, 2]
+    assert job.run(exit_code=2) == []
     assert "set follow = true" in job.printed
+    assert sorted(job.run("-c", "topology.event.keep.open=false")) == [1, 2]
 
 
 @pytest.mark.parametrize(
