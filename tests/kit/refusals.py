@@ -1,6 +1,6 @@
 """What a submit says about a topology that has no right result."""
 
-from rainband import InvalidTopology
+from rainband import InvalidTopology, Topology
 
 
 def refusals_of(topology):
@@ -10,3 +10,8 @@ def refusals_of(topology):
     except InvalidTopology as error:
         return list(error.problems)
     return []
+
+
+def skip_refusals(monkeypatch):
+    """Let topologies start that a submit would refuse, as running jobs do after an upgrade."""
+    monkeypatch.setattr(Topology, "_check_results", lambda topology: None)

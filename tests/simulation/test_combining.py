@@ -140,6 +140,7 @@ def job(seed, key):
     builder.set_bolt("pass", random.choice([Pass, PassSlowly])(), 2).shuffle_grouping("rows")
     aggregate = AGGREGATES[seed % len(AGGREGATES)][0]()
     aggregate.max_retries, aggregate.waits_for_outages = 1, False
+    aggregate.updates = "latest"
     total = builder.set_bolt("total", aggregate, random.choice([1, 3]))
     total.fields_grouping(sender, key) if key else total.global_grouping(sender)
     builder.set_bolt("store", Store("totals")).global_grouping("total")

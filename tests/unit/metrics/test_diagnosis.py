@@ -182,7 +182,7 @@ def test_a_bolt_with_state_is_not_told_to_leave_its_loop() -> None:
 @pytest.mark.parametrize(
     ("known", "advice"),
     [
-        (ComponentTerms(), "use a bolt from rainband.aggregates, which pre-aggregates."),
+        (ComponentTerms(), "use a bolt from rainband.aggregates, which can pre-aggregate."),
         (ComponentTerms(is_step=True), 'or updates="latest".'),
         (ComponentTerms(is_sink=True), "or pre-aggregate in an upstream bolt."),
         (ComponentTerms(combines=True), "Use a key that spreads the load."),

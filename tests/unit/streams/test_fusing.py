@@ -4,6 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from kit.refusals import skip_refusals
 from rainband import Bolt, InvalidConfig, LocalCluster, Sink, State, StatefulBolt
 from rainband.config.resources import ASKED
 from rainband.nimbus.autoscaling.sizing import task_limits
@@ -193,7 +194,8 @@ def test_a_dead_letter_of_the_fused_bolt_replays_after_the_split(events):
     assert sorted(WORLD.seen) == STATUSES
 
 
-def test_a_dead_letter_of_the_function_replays_with_more_tasks(events):
+def test_a_dead_letter_of_the_function_replays_with_more_tasks(events, monkeypatch):
+    skip_refusals(monkeypatch)
     assert fail_deploy_and_replay(tracking_job(max_retries=0), tracking_job(parallelism=2)) == ["checked"]
     assert sorted(WORLD.seen) == STATUSES
 
@@ -207,7 +209,9 @@ def test_a_dead_letter_of_a_join_replays_on_its_side_after_a_rename(events):
     assert (source.component, source.stream) == ("renamed", "right")
 
 
-def test_each_of_several_tasks_keeps_its_order(events):
+def test_each_of_several_tasks_keeps_its_order(events, monkeypatch):
+    skip_refusals(monkeypatch)
+
     class Tagged:
         def prepare(self, context):
             self.task = context.task_index
