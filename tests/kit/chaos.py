@@ -335,6 +335,8 @@ class Arena:
         """Kill those of the cases. Then no worker or home may be left."""
         for case in self.cases:
             case.kill()
+        for killed in self.client.killed_topologies():
+            self.client.topology(killed.name, must_exist=False).kill(drop_state=True)
         leftovers.wait_none(self.workers, 15.0, "workers")
         for name in self.names[1:]:
             leftovers.wait_none(partial(self.homes, name), 10.0, f"homes of {name}")
