@@ -68,7 +68,7 @@ def test_a_kill_finishes_acked_rows_although_workers_and_leaders_die():
     assert any(outcome.restores for outcome in outcomes)
 
 
-def test_a_kill_with_a_short_wait_states_all_rows_that_it_loses():
+def test_a_kill_with_a_short_wait_keeps_the_rows_that_it_leaves():
     faults = ("kill_topology", "kill_worker")
     with Pool(os.cpu_count()) as pool:
         outcomes = pool.starmap(run_with_daemons, [(seed, ACKS, faults) for seed in SEEDS], 1)

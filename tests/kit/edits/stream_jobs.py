@@ -645,7 +645,7 @@ add_job(
     'a.key_by("user").first(name="step").map(tax).map(check)'.replace('"user"', '"n"'),
     UNCHANGED,
     Edit("name-last", KEEP, "map(check)", 'map(check, name="api")'),
-    Edit("map-before", ANY, '(a.key_by("n")', '(a.map(tax).key_by("n")', '"step").map(tax)', '"step")'),
+    Edit("map-before", KEEP, '(a.key_by("n")', '(a.map(tax).key_by("n")', '"step").map(tax)', '"step")'),
     Edit("key-lambda", KEEP, 'key_by("n")', 'key_by(lambda row: row["n"])'),
     has_common_edits=False,
     code=CALLS,

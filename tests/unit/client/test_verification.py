@@ -108,6 +108,9 @@ class Deployed:
     def summary(self):
         return SimpleNamespace(plan=self.plan.encode())
 
+    def _can_go_back(self):
+        return True
+
     def _roll_back(self, **options):
         if not self.fits and not options.get("with_state"):
             raise Refused("the state does not fit")
