@@ -24,6 +24,7 @@ x-daemon: &daemon
 
 x-healthcheck: &healthcheck {interval: 15s, timeout: 15s, retries: 4, start_period: 60s}
 
+# The supervisors keep copies of each other's state, through port 6698 of the project's network.
 x-supervisor: &supervisor
   <<: *daemon
   mem_limit: ${SUPERVISOR_MEMORY:-2g}

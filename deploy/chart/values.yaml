@@ -54,14 +54,15 @@ nimbus:
 supervisor:
   replicas: 3
   slots: 2
-  # The port of the probes. The slots have the ports after it.
+  # The port of the probes. The slots have the ports after it, and copies of state use the one before.
   port: 6699
-  # How long a pod that stops may take to move its tasks and their state away. 0: they wait for its return.
+  # How long a pod that stops may take to move its tasks and their state away. 0: it counts as a lost host.
   drainSeconds: 300
   # Names of Secrets. context.secret(KEY) reads their entries.
   secrets: []
   # Named resources for components, such as gpu: 1. cpu is the pod's request and memory_mb its limit, unless given here.
   offers: {}
+  # It holds the checkpoints of the pod's workers, and copies of another pod's.
   storage: {size: 10Gi, className: ""}
   resources:
     requests: {cpu: 1, memory: 2Gi}

@@ -33,7 +33,7 @@ def drain(
             pause(POLL_S)
             continue
         patient_until = now() + NIMBUS_S
-        names.update(progress.left)
+        names.update(set(progress.left).difference(progress.copying))
         if not progress.is_early:
             request = Drain(progress.supervisor, "look")
             # A stopping supervisor ends with this command, so the other topologies must leave first.
@@ -58,10 +58,10 @@ def _cannot_start(progress: DrainProgress, name: str) -> NotReached:
 
 
 def _not_empty(progress: DrainProgress) -> NotReached:
-    why = progress.stuck | {
-        name: f"has moved, but has not checkpointed since (`rainband errors {name}` says why)"
-        for name in progress.restoring
-    }
+    why = {name: f"has no new copy of its state yet (`rainband health {name}` says why)" for name in progress.copying}
+    why |= progress.stuck
+    for name in progress.restoring:
+        why[name] = f"has moved, but has not checkpointed since (`rainband errors {name}` says why)"
     left = "; ".join(f"{name} {why.get(name, 'is still moving')}" for name in progress.left)
     fix = f"Keep its disk. The drain continues; to stop it: rainband drain {progress.supervisor} --undo"
     return NotReached(f"{progress.supervisor} is not empty: {left}", fix)

@@ -23,6 +23,8 @@ up to 60 s.
 a build that fails changes nothing that runs. rainband itself comes from the supervisor's Python, so a worker always has
 its supervisor's version.
 
+`copies/` keeps the state files of this host on a second one.
+
 `spares.py` keeps processes that have imported the code, so that a new worker need not.
 
 `host_shares.py` sets each worker's threads and GPUs. Nimbus only counts GPUs; `devices.py` chooses them.

@@ -73,6 +73,7 @@ METRICS = {
     "checkpoint_number": ("gauge", "The number of the last checkpoint"),
     "checkpoint_duration_seconds": ("gauge", "How long the last checkpoint took"),
     "checkpoint_written_bytes": ("gauge", "Bytes written by the last checkpoint"),
+    "checkpoint_copies": ("gauge", "Fewest living hosts that have a part of the last checkpoint"),
     "checkpoint_size_bytes": ("gauge", "Size of all files that the last checkpoint needs"),
     "checkpoint_tuples_in_flight": ("gauge", "Tuples in flight that were saved with the last checkpoint"),
     **describe_exports("component", "emitted", "executed", "failed", "errors", "dead_letters", "late"),

@@ -16,6 +16,7 @@ UP = 'up{job="team-a",instance="ui:1"}'
 OTHER_CLUSTER = {'rainband_slots{job="team-b",instance="ui:2",state="used"}': "1x60"}
 WELL = {SLOTS: "1x60", UP: "1x60", 'up{job="database",instance="db:1"}': "0x60"}
 GONE = "1x20 stale"
+NO_COPY = f'rainband_topology_finding{SHOP[:-1]},kind="no_copy"}}'
 
 
 def checkpoints(age, pending, interval=1):
@@ -59,6 +60,8 @@ CASES = {
     "rows wait for a checkpoint": (WELL | checkpoints("0+60x60", 5), "RainbandCheckpointOld"),
     "the topology is idle": (WELL | checkpoints("0+60x60", 0), None),
     "checkpoints are hourly": (WELL | checkpoints("0+60x60", 5, 3600), None),
+    "state has one copy": (WELL | {NO_COPY: "1x60"}, "RainbandOnlyOneCopy"),
+    "its copy has caught up": (WELL | {NO_COPY: "_x30 1x3 stale"}, None),
     "a disk fills": (WELL | disk("300-2x60"), "RainbandDiskFilling"),
     "a disk is almost full": (WELL | disk("40x60"), "RainbandDiskAlmostFull"),
 }

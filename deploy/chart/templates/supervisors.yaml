@@ -9,7 +9,7 @@ container:
     {{- range $name, $amount := .offers }}
     - --resource={{ $name }}={{ $amount }}
     {{- end }}
-  ports: [{name: health, containerPort: {{ .port }}}]
+  ports: [{name: health, containerPort: {{ .port }}}, {name: copies, containerPort: {{ sub .port 1 }}}]
   startupProbe: {httpGet: {path: /live, port: {{ .port }}}, periodSeconds: 2, failureThreshold: 90}
   # Ready means that Nimbus knows its slots. Only then does an upgrade drain the next pod.
   readinessProbe: {httpGet: {path: /ready, port: {{ .port }}}, periodSeconds: 5, timeoutSeconds: 5}
@@ -26,6 +26,7 @@ fromPod:
   supervisor.host: status.podIP
 settings:
   supervisor.health.port: {{ .port }}
+  supervisor.copy.port: {{ sub .port 1 }}
   supervisor.slots.ports: {{ untilStep (add1 .port | int) (add .port .slots 1 | int) 1 | toJson }}
 {{- if .secrets }}
   supervisor.secrets.dir: /etc/rainband/secrets

@@ -8,8 +8,10 @@ import shutil
 import socket
 import sys
 import tempfile
-from collections.abc import Callable, Iterator
-from typing import NamedTuple
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from typing import TYPE_CHECKING, NamedTuple
 
 import click
 
@@ -19,6 +21,10 @@ from rainband.cli.text.output import print_result
 from rainband.config.settings import Config
 from rainband.errors import NotAllowed, RainbandError, Refused
 
+if TYPE_CHECKING:
+    from rainband.records.statistics import SupervisorSummary
+
+PORTS_AT_ONCE = 16
 PACKAGES = ("pyzmq", "msgspec", "cloudpickle", "psutil", "kazoo", "click", "rich", "pathspec")
 DISK_FREE_MIN_BYTES = 1 << 30
 
@@ -38,7 +44,7 @@ class Finding(NamedTuple):
 @options.json_option
 @options.traceback_option
 def doctor_command(seeds: tuple[str, ...], config_file: str | None, settings: tuple[str, ...], as_json: bool) -> int:
-    """Check this machine: Python, packages, the build, ports, disk, and whether Nimbus responds."""
+    """Check this machine: Python, packages, the build, ports, disk, and whether Nimbus and the hosts respond."""
     config = options.load_config(config_file, settings, nimbus_seeds=list(seeds) or None)
     findings = [finding for check in CHECKS for finding in check(config)]
     for finding in findings:
@@ -106,9 +112,10 @@ def check_hosts(config: Config) -> Iterator[Finding]:
 
 
 def check_ports(config: Config) -> Iterator[Finding]:
-    """Check that the ports of Nimbus and of the slots are free."""
+    """Check that the ports of Nimbus, of the copies and of the slots are free."""
     for name, port in (
         ("nimbus", config["nimbus.port"]),
+        ("copies", config["supervisor.copy.port"]),
         *(("slot", port) for port in config["supervisor.slots.ports"]),
     ):
         with socket.socket() as probe:
@@ -146,6 +153,32 @@ def check_nimbus(config: Config) -> Iterator[Finding]:
         "ok",
         f"{cluster.leader} is the leader; {len(alive)} supervisors, {sum(len(s.ports) for s in alive)} slots",
     )
+    if len({supervisor.host for supervisor in alive}) > 1:
+        yield from check_copy_ports(config, cluster.cluster_id, alive)
+
+
+def check_copy_ports(config: Config, cluster_id: str, supervisors: Sequence[SupervisorSummary]) -> Iterator[Finding]:
+    """Check that this machine reaches the port on which each supervisor takes copies of state files."""
+    from rainband.messaging.copy_client import CopyClient
+    from rainband.messaging.keys import Keys, key_file
+    from rainband.records.copies import Addressee, CheckCopyPort, Partner
+
+    keys = Keys.load(key_file(config["keys.dir"]))
+
+    def check(supervisor: SupervisorSummary) -> Finding:
+        name = supervisor.supervisor
+        if not supervisor.copy_port:
+            return Finding("copies", "warn", f"{name} takes no copies of state", "upgrade it, or see its log")
+        partner = Partner(name, f"{supervisor.host}:{supervisor.copy_port}")
+        try:
+            with closing(CopyClient(partner, keys)) as client:
+                client.call(CheckCopyPort(Addressee(cluster_id, name)))
+        except RainbandError as error:
+            return Finding("copies", "warn", error.message, "open that port between the supervisors' hosts")
+        return Finding("copies", "ok", f"{name} takes copies of state at {partner.address}")
+
+    with ThreadPoolExecutor(PORTS_AT_ONCE) as pool:  # each blocked port takes seconds
+        yield from pool.map(check, supervisors)
 
 
 def check_zookeeper(config: Config) -> Iterator[Finding]:

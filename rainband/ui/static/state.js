@@ -50,8 +50,10 @@ function behind(at) {
   return at && at > FIRST_DATE && seconds < DAY_S ? duration(Math.max(0, seconds)) : "–";
 }
 
-/** The newest checkpoints, and those that were dropped recently. */
-export function checkpoints(found) {
+const COPIES = ["; its hosts are down", "; only one host has it", "; two hosts have it"];
+
+/** The newest checkpoints, and those that were dropped recently. `copies` counts the hosts that have the last one. */
+export function checkpoints(found, copies) {
   if (!found.length) return null;
   const complete = found.filter((one) => !one.dropped);
   const last = complete.at(-1);
@@ -59,5 +61,5 @@ export function checkpoints(found) {
   const rows = shown.map((one) => ({ key: one.number, kind: one.dropped && "bad", cells: [clock(one.at), String(one.number),
     ...(one.dropped ? ["–", "–", "–", `dropped: ${one.dropped}`] : [latency(one.took_s), bytes(one.bytes), number(one.under_way), "complete"])] }));
   const age = last ? `last completed ${duration(Date.now() / 1000 - last.at)} ago; recovery resumes from there` : "none completed yet";
-  return table(["Checkpoints ", h("small", null, age)], ["Time", ">Number", ">Duration", ">Written", ">In-flight tuples", "Result"], rows);
+  return table(["Checkpoints ", h("small", null, age + (COPIES[copies] ?? ""))], ["Time", ">Number", ">Duration", ">Written", ">In-flight tuples", "Result"], rows);
 }

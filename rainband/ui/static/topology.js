@@ -163,7 +163,7 @@ export class TopologyPage {
           { name: ackTerms(now).pending, kind: "first", of: (point) => point.pending }, { name: "queued", kind: "waits", of: (point) => point.queued },
           ...(now.lag === null ? [] : [{ name: "source lag", kind: "second", of: (point) => point.lag }])] })),
       workerCharts(now, period),
-      this.sinks(now), this.components(now), timeAndState(now, inOrder(now), this.link), checkpoints(this.checkpoints), now.probe && probe(now.probe, now.labels), workers(now), this.trace.view(now, this.link));
+      this.sinks(now), this.components(now), timeAndState(now, inOrder(now), this.link), checkpoints(this.checkpoints, now.checkpoints?.copies), now.probe && probe(now.probe, now.labels), workers(now), this.trace.view(now, this.link));
   }
 
   sinks(now) {
