@@ -7,6 +7,7 @@ from rainband.nimbus.entries import read_entries
 from rainband.records.drains import Drain, DrainProgress
 from rainband.records.requests import Failure
 from simulation.client import ASK_S, REST_S
+from simulation.lost_hosts import can_spare, list_stored_parts
 
 
 def check_copy_may_go(world, host, topology_id=None):
@@ -50,6 +51,10 @@ class HostDrain:
             if host.name in entry.supervisors:
                 world.wrong("A13", f"{host.name} is said to be drained, but {entry.topology_id} is still there")
         check_copy_may_go(world, host.name)
+        if world.options.copies:
+            if not can_spare(world, host, list_stored_parts(world)):
+                world.wrong("A13", f"{host.name} is said to be drained, but it has the last copy of some state")
+            host.disk.wipe()
         host.sent.clear()
         host.power_off()
         while host.state_files:

@@ -13,6 +13,7 @@ from rainband.records.requests import Activate, Deactivate, Kill, Rebalance, Sub
 from simulation.control import ControlFaults
 from simulation.deploys import DeployingClient
 from simulation.drains import HostDrain
+from simulation.lost_hosts import HostFaults
 from simulation.options import Options
 from simulation.stateful import checkpoints_written
 from simulation.topologies import Filter, Pass, Sink, Split
@@ -56,7 +57,7 @@ def draw_faults(options: Options) -> tuple[Fault, ...]:
     return tuple(found)
 
 
-class Faults(ControlFaults):
+class Faults(ControlFaults, HostFaults):
     """Strikes. Who is hit is chosen among those there at that moment, so any subset of a list makes sense."""
 
     def __init__(self, world: World, faults: tuple[Fault, ...]) -> None:
@@ -104,10 +105,10 @@ class Faults(ControlFaults):
             if not host.powered:
                 host.power_on()
             host.start_supervisor()
-            assert host.supervisor is not None
-            if host.supervisor.stopped:
+            if host.supervisor is not None and host.supervisor.stopped:
                 host.supervisor.set_stopped(False)
         self.heal_control()
+        self.heal_disks()
         for name in sorted(world.loads):
             if not world.client.queue.get(name):
                 world.client.want(name, Activate(name))

@@ -6,6 +6,7 @@ SupervisorCore, as the daemon is: it carries out the same actions on simulated s
 
 from __future__ import annotations
 
+import contextlib
 import copy
 import hashlib
 from itertools import count
@@ -17,7 +18,7 @@ import msgspec
 from rainband.checkpoints.pieces import DamagedFile
 from rainband.checkpoints.verification import verified
 from rainband.cluster.positions import MemoryPositions
-from rainband.errors import SupervisorReplaced
+from rainband.errors import StoreError, SupervisorReplaced
 from rainband.host.heartbeat_budget import PositionTurns
 from rainband.host.messages import FromWorker, ToWorker
 from rainband.records.checkpoints import CheckpointPart, PassPart
@@ -33,6 +34,7 @@ from rainband.supervisor.nimbus_link import patience_s
 from rainband.supervisor.slot import SlotPhase, SlotTimeouts
 from rainband.supervisor.slot_controller import SlotController, worker_reports
 from rainband.supervisor.worker_liveness import ProcessSample, WorkerLiveness
+from simulation.copies import HostDisk, SimCopyService
 from simulation.deploys import LOAD_S, HostFiles
 from simulation.drains import check_copy_may_go
 from simulation.processes import BEAT_S, CONTROL_S, Handle, HostClock, WorkerProcess
@@ -71,6 +73,7 @@ class Host:
         self.state_files: list[SimStateFiles] = []
         self.sent: dict[str, dict[str, bytes]] = {}  # the files of savepoints, by topology id and digest
         self.files = HostFiles(world, name)
+        self.disk = HostDisk(self)
         self.saved_homes: set[str] = set()
         self.saved_memory = msgspec.json.encode(self.memory)
         self.processes: dict[int, WorkerProcess] = {}
@@ -113,7 +116,7 @@ class Host:
         self.world.note(f"host {self.name} off")
 
     def power_on(self) -> None:
-        self.powered = True
+        self.powered = not self.disk.is_gone
         self.start_supervisor()
 
     def spawn(self, port: int, topology_id: str, start: int) -> WorkerProcess:
@@ -238,6 +241,7 @@ class Supervisor:
             self.clock_now(),
         )
         self.turns: PositionTurns[tuple[int, int]] = PositionTurns()
+        self.copies = SimCopyService(self) if options.copies else None
         self.localizing: set[str] = set()
         self.load_results: dict[str, LoadResult | None] = {}
         self.heard: list[tuple[int, FromWorker]] = []
@@ -290,6 +294,9 @@ class Supervisor:
         """Nobody asks anything here."""
 
     def pass_part(self, topology_id: str, port: int, part: CheckpointPart) -> None:
+        if self.copies is not None:
+            self.copies.relay.take_short_part(topology_id, port, part, self.clock_now())
+            return
         request = PassPart(self.machine.name, self.incarnation, topology_id, port, part)
         self.world.tell(self.machine.name, request)
 
@@ -364,6 +371,8 @@ class Supervisor:
             if call == self.call:
                 if isinstance(reply, HeartbeatReply):
                     self._do(self.core.answered(reply, now))
+                    if self.copies is not None and not self.core.trouble:
+                        self.copies.follow(reply)
                 else:
                     replaced = isinstance(reply, Failure) and reply.code == SupervisorReplaced.code
                     self._do(self.core.unanswered(f"no answer: {reply}", replaced, now))
@@ -372,8 +381,14 @@ class Supervisor:
         self._send_death_notices()
         if self.core.look_due(now):
             self._look(now)
+        if self.copies is not None:
+            self.copies.advance(now)
         self._report(now)
-        self.wake(max(self.core.next_at(now), now + 0.001) - self.machine.clock.offset)
+        next_at = self.core.next_at(now)
+        if self.copies is not None:
+            self.copies.advance(now)
+            next_at = min(next_at, self.copies.relay.copier.due_at)
+        self.wake(max(next_at, now + 0.001) - self.machine.clock.offset)
 
     def _do(self, actions: list[SupervisorAction]) -> None:
         for action in actions:
@@ -419,6 +434,8 @@ class Supervisor:
         for controller in self.controllers.values():
             controller.check_worker(now)
         needed = self.core.needed(self.machine.sent) | self.core.unclaimed(self.machine.homes)
+        if self.copies is not None:
+            needed |= self.core.still_held(self.copies.files.list_runs())
         for topology_id in [name for name in self.machine.homes if name not in needed]:
             del self.machine.homes[topology_id]
             self.machine.files.remove_home(topology_id)
@@ -443,7 +460,8 @@ class Supervisor:
 
     def _report(self, now: float) -> None:
         controllers = self.controllers.values()
-        if not self.core.heartbeat_due(now, any(controller.changed for controller in controllers)):
+        news = any(controller.changed for controller in controllers)
+        if not self.core.heartbeat_due(now, news or (self.copies is not None and self.copies.relay.has_news)):
             return
         self.core.asked(now)
         self.call += 1
@@ -460,6 +478,8 @@ class Supervisor:
         if self.world.options.edition >= 7:
             results = {token: result for token, result in self.load_results.items() if result is not None}
             beat = msgspec.structs.replace(beat, load_results=results, spares=self._report_spares(now))
+        if self.copies is not None:
+            beat = self.copies.complete(beat, now)
         self.world.ask(self.machine.name, beat, answered, UNANSWERED_S, self)
 
     def _report_spares(self, now: float) -> dict[str, SpareReport]:
@@ -488,16 +508,19 @@ class Supervisor:
         files = world.submitted_topologies[topology_id].oracle.files
 
         def read(name: str) -> bytes:
+            if self.copies is not None:
+                return self.machine.disk.read(topology_id, name)
             if name not in files:
                 raise DamagedFile(f"{name} is gone")
             return world.damaged_files.get((topology_id, name), files[name])
 
-        for pieces in verified(names, read):
-            for name, data in pieces.items():
-                if data is None:
-                    self._tell(StateCopied(topology_id, {}, damaged=(name,)))
-                else:
-                    self._upload_file(topology_id, name, data)
+        with contextlib.suppress(StoreError):  # a damaged copy, for which Nimbus asks again
+            for pieces in verified(names, read):
+                for name, data in pieces.items():
+                    if data is None:
+                        self._tell(StateCopied(topology_id, {}, damaged=(name,)))
+                    else:
+                        self._upload_file(topology_id, name, data)
 
     def _upload_file(self, topology_id: str, name: str, data: bytes) -> None:
         world, digest = self.world, hashlib.sha256(data).hexdigest()

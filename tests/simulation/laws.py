@@ -13,6 +13,7 @@ from rainband.records.placement import Slot, TopologyStatus
 from rainband.records.requests import Kill
 from simulation.control import DAMAGED, POOR
 from simulation.ensemble import SLOW_TICKS
+from simulation.lost_hosts import check_named_hosts, check_start
 from simulation.stateful import StateOracle, checkpoints_written
 
 if TYPE_CHECKING:
@@ -68,6 +69,10 @@ class Laws:
         self.spent_s = writer.clock.spent_s
         self._epochs(writer, epoch)
         for topology_id, checkpoint in checkpoints_written(before, after):
+            if self.world.options.copies:
+                check_named_hosts(self.world)
+                if (last := read_checkpoint(before, topology_id)) is not None and last.number == checkpoint.number:
+                    continue  # only its hosts have changed
             oracle = self.world.submitted_topologies[topology_id].oracle
             assert isinstance(oracle, StateOracle)
             oracle.expects_manifests = "topology.state.url" in oracle.load.topology.plan.config
@@ -91,6 +96,8 @@ class Laws:
         for topology_id, entry in new.items():
             self._waits(topology_id, old.get(topology_id), entry)
             self._versions(topology_id, entry)
+            if self.world.options.copies:
+                check_start(self.world, old.get(topology_id), entry)
             is_short = entry.plan.moves_state and 0 < len(entry.slots) < entry.workers_wanted
             if is_short or entry.phase is Phase.COPYING or entry.supervisors & read_drained(after).keys():
                 self.restless.add(entry.name)
@@ -307,6 +314,8 @@ class Laws:
         for topology_id, entry in sorted(read_entries(world.disk.values)[0].items()):
             if topology_id not in self.foreign and not any(blobs.holds(entry.plan.bundle) for blobs in world.blobs):
                 self.wrong("A6", f"the bundle of {topology_id} is on no disk")
+        if world.options.copies:
+            check_named_hosts(world)
         if world.phase == "heal":
             self._overdue()
             elected_at = world.healed_at + SESSION_ENDS * world.options.session_s + ELECTED_S

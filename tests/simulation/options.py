@@ -44,6 +44,7 @@ class Options:
     `broadcasts`: their rows also go into the shared state of a bolt.
     `holds`: their steps are ManualBolts that hold tuples.
     `forgets`: how their source forgets the rows that they confirm, see forgetting.py.
+    `copies`: hosts have separate disks, and copy their state files to each other, see lost_hosts.py.
     """
 
     seed: int
@@ -91,6 +92,7 @@ class Options:
     autoscales: bool = False
     times: int = 1
     crowded: bool = False
+    copies: bool = False
     faults: tuple[str, ...] = ()
 
     @property

@@ -23,6 +23,7 @@ from rainband.worker.shell import WorkerShell, waiting_for_generation
 from rainband.worker.spouts.local_spout import LocalSpout
 from rainband.worker.surroundings import Surroundings
 from rainband.worker.worker import Worker
+from simulation.copies import SeparateStateFiles
 from simulation.observer import Observer
 from simulation.stateful import SimStateFiles, StateOracle
 from simulation.wires import WireNetwork
@@ -196,9 +197,12 @@ class WorkerProcess:
             self.host.entered[self.topology_id, self.port] = assignment.generation
             self.reuse.generations += 1
             oracle.enters(self.address, assignment)
-            files = SimStateFiles(oracle.files, self.world.after, lambda: self.alive, self.incarnation)
+            if self.world.options.copies:
+                files = SeparateStateFiles(self, oracle, assignment)
+            else:
+                files = SimStateFiles(oracle.files, self.world.after, lambda: self.alive, self.incarnation)
             files.is_full = lambda: self.world.time < self.host.full_until
-            if load.plan.moves_state:
+            if load.plan.moves_state and not self.world.options.copies:
                 self.host.state_files.append(files)
 
         def refuse_to_prepare(context: object) -> None:

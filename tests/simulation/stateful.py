@@ -86,6 +86,9 @@ class Source(ReliableSpout):
                 self.emit((row, 0, row % KEYS), message_id=row)
                 self.at += 1
 
+    def reads_from(self) -> dict[str, str]:
+        return {"system": "numbers"}
+
     def position(self) -> int:
         return self.at
 
@@ -147,6 +150,9 @@ class AsyncKeep(Keep):
 class Store(Sink):
     oracle: StateOracle
 
+    def writes_to(self) -> Sequence[str]:
+        return ("oracle",)
+
     def has_cheap_commits(self) -> bool:
         return True
 
@@ -181,13 +187,15 @@ class StatefulLoad(Load):
             config |= {"topology.autoscale.workers.max": options.workers, "topology.autoscale.window.secs": 4}
         if options.pending_max == DEFAULT_PENDING:
             del config["topology.max.spout.pending"]
-        # Simulated hosts read each other's files. Half of the topologies do not know that, and wait for their hosts.
+        # Without `copies`, hosts read each other's files. Half of the topologies do not know that, and wait for them.
         if options.paced:
             del config["topology.checkpoint.interval.secs"]
             if options.seed % 8 == 5:
                 config["topology.state.url"] = "/mnt/hosts"
         elif options.seed % 2 == 0:
             config["topology.state.url"] = "memory://hosts"
+        if options.copies:
+            config.pop("topology.state.url", None)
         if options.on_disk:
             # Keys hold all their rows. Once each is larger than the budget, every few calls wait for a checkpoint.
             config["topology.state.memory.mb"] = options.times

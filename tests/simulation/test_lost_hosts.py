@@ -1,0 +1,143 @@
+"""Hosts lose their disks, and partners are slow, full or cut off. The laws are in `lost_hosts.py`.
+
+`make soak WHAT=simulation ARGS="--lost-hosts --seeds 500"` runs more seeds.
+"""
+
+import contextlib
+
+import pytest
+
+from kit.placed import LONG
+from rainband.host import copy_store
+from rainband.records.drains import Drain
+from rainband.records.health import Verdict
+from rainband.records.requests import Done, GetStatistics, Kill
+from rainband.topology.secrets import Secrets
+from simulation.campaign import run_seed
+from simulation.faults import Fault
+from simulation.lost_hosts import draw_lost_hosts, list_left_copies, list_stored_parts
+from simulation.options import EDITION, Options
+from simulation.world import World, run, without_syncs
+
+SEEDS = range(1, 101 if LONG else 7)
+
+
+def test_topologies_stay_exact_and_regain_their_copies():
+    outcomes = [run_seed(seed, loses_hosts=True) for seed in SEEDS]
+    assert {outcome.options.seed: outcome.violation for outcome in outcomes if outcome.violation} == {}
+    assert sum(outcome.lost_disks for outcome in outcomes) >= len(SEEDS) / 2
+    assert sum(outcome.fetches for outcome in outcomes) >= len(SEEDS)
+
+
+def test_without_its_checksum_a_damaged_copy_sends_the_topology_back(monkeypatch):
+    options = draw_lost_hosts(1)
+    faults = (Fault(3.0, "kill_worker", 1.0, 0, 0, 0.5), Fault(8.0, "damage_copies", 1.0, 0, 0, 0.5))
+    assert run(options, faults).violation == ""
+    monkeypatch.setattr(copy_store, "matches_checksum", lambda data, checksum: True)
+    assert run(options, faults).violation.startswith("H2")
+
+
+class Cluster:
+    """Three hosts, and one worker whose state has a copy. Then its source has ended, so the topology is idle."""
+
+    def __init__(self):
+        options = Options(1, EDITION, supervisors=3, workers=1, roots=60, stateful=True, copies=True)
+        self.world = World(options, ())
+        self.world.begin()
+        self.wait(8.0)
+        self.owner, self.partner = map(self.world.host, self.part_hosts())
+        (self.third,) = set(self.world.hosts) - {self.owner, self.partner}
+
+    def wait(self, seconds):
+        self.world.advance(self.world.time + seconds)
+
+    def ask(self, request):
+        answers = []
+        self.world.ask("client", request, answers.append, 1.0)
+        self.wait(0.1)
+        return answers[0]
+
+    def part_hosts(self):
+        ((_, part),) = list_stored_parts(self.world)
+        return part.hosts
+
+    def worker_hosts(self):
+        return [process.host for process in self.world.processes()]
+
+    def explain_copies(self):
+        statistics = self.ask(GetStatistics("t0"))
+        findings = [(one.verdict, one.text) for one in statistics.health.findings if one.kind == "no_copy"]
+        return statistics.checkpoints.copies, findings
+
+
+@pytest.fixture
+def start():
+    with contextlib.ExitStack() as stack:
+        stack.enter_context(without_syncs(Options(1, copies=True)))
+        yield lambda: stack.enter_context(closing_cluster())
+
+
+@contextlib.contextmanager
+def closing_cluster():
+    cluster = Cluster()
+    with contextlib.closing(cluster.world):
+        yield cluster
+
+
+def test_tasks_move_to_their_copy_unless_an_older_supervisor_lives(start):
+    cluster = start()
+    cluster.third.supervisor.copies = None
+    cluster.owner.power_off()
+    cluster.wait(15.0)
+    assert f"the older release on {cluster.third.name} cannot use" in cluster.ask(GetStatistics("t0")).diagnosis.text
+    cluster.third.kill_supervisor()
+    cluster.wait(8.0)
+    assert cluster.worker_hosts() == [cluster.partner]
+    cluster.wait(8.0)
+    text = f"Only {cluster.partner.name} has its part of the state, because the other hosts are down, drained, or"
+    assert cluster.explain_copies() == (1, [(Verdict.HEALTHY, f"{text} cannot take copies.")])
+
+
+def test_a_secret_with_a_local_url_makes_tasks_wait_for_a_drain(start, monkeypatch):
+    monkeypatch.setattr(Secrets, "list_local", lambda secrets, shares_loopback: {"database"})
+    cluster = start()
+    cluster.owner.power_off()
+    cluster.wait(15.0)
+    assert "the secret 'database' names a local file" in cluster.ask(GetStatistics("t0")).diagnosis.text
+    assert "has the last copy of its state here" in cluster.ask(Drain(cluster.partner.name)).message
+    cluster.ask(Drain(cluster.owner.name))
+    cluster.wait(5.0)
+    assert cluster.worker_hosts() == [cluster.partner]
+
+
+def test_a_kill_keeps_the_state_of_a_lost_host_and_leaves_no_copies(start, monkeypatch):
+    monkeypatch.setattr(Secrets, "list_local", lambda secrets, shares_loopback: {"database"})
+    cluster = start()
+    cluster.owner.power_off()
+    cluster.wait(15.0)
+    assert isinstance(cluster.ask(Kill("t0", 0.0)), Done)
+    cluster.wait(10.0)
+    assert cluster.world.uploaded
+    assert (cluster.world.finals(), list_left_copies(cluster.world)) == ([], [])
+
+
+def test_the_drain_of_a_partner_waits_for_the_new_copy(start):
+    cluster = start()
+    cluster.third.disk.slow_until = cluster.world.time + 60.0
+    assert cluster.ask(Drain(cluster.partner.name)).copying == ("t0",)
+    cluster.wait(10.0)
+    assert cluster.ask(Drain(cluster.partner.name, "look")).left == ()
+    assert cluster.part_hosts() == (cluster.owner.name, cluster.third.name)
+    assert cluster.partner.disk.list_copies() == []
+
+
+def test_a_full_partner_drops_its_copies_and_health_says_so(start):
+    cluster = start()
+    assert cluster.explain_copies() == (2, [])
+    cluster.partner.disk.full_until = cluster.third.disk.full_until = cluster.world.time + 10.0
+    cluster.wait(8.0)
+    text = f"Only {cluster.owner.name} has its part of the state, because no other host has room for a copy."
+    assert cluster.explain_copies() == (1, [(Verdict.DEGRADED, text)])
+    assert list_left_copies(cluster.world) == []
+    cluster.wait(8.0)
+    assert cluster.explain_copies() == (2, [])
