@@ -39,7 +39,7 @@ def page(template: str, results: Mapping[str, Any]) -> str:
 
     def if_measured(found: re.Match[str]) -> str:
         try:
-            reduce(getitem, found[1].split("."), results)
+            reduce(getitem, [int(key) if key.isdigit() else key for key in found[1].split(".")], results)
         except KeyError:
             return ""
         return found[2]

@@ -1,7 +1,8 @@
-"""How long a deploy, a killed worker and a rebalance delay results, and how many processes hold the model meanwhile."""
+"""How long deploys, kills, rebalances and a lost host delay results, and how many processes hold a model meanwhile."""
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import shutil
@@ -11,11 +12,14 @@ import sys
 import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 from typing import Any
+
+import psutil
 
 from benchmarks.harness import READY_S, TOPOLOGIES, Cluster, Wish, wait_until
 from benchmarks.results import Result, WrongCount, result
-from benchmarks.topologies.paused import KEYS, WORKERS
+from benchmarks.topologies.paused import KEYS, LARGE_MB, WORKERS
 
 KINDS = ("stateless", "stateful")
 SETTLE_S = 1.0
@@ -77,7 +81,7 @@ class Job:
                 continue
             self.batches.add(batch)
             for number, count, due, delay_s in rows:
-                if self.kind == "stateful" and number in self.rows:
+                if self.kind != "stateless" and number in self.rows:
                     raise WrongCount(f"row {number} was written twice")
                 self.rows.setdefault(number, (count, due, delay_s))
         while self.complete in self.rows:
@@ -121,6 +125,57 @@ def measure_job(kind: str, load_s: float, spares: str) -> dict[str, float]:
     return figures
 
 
+class SecondHost:
+    """A supervisor with another loopback address than the cluster's own. The two keep each other's copies."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self.state: Path = cluster.fresh_directory()
+        command = [sys.executable, "-m", "rainband", "supervisor", "--nimbus", cluster.daemons.address]
+        command += ["--state", str(self.state), "--slots", str(WORKERS), "-c", "supervisor.host=127.0.0.2"]
+        self.supervisor = psutil.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+
+    def lose(self) -> None:
+        """End all its processes at once, and delete its disk."""
+        if self.supervisor.poll() is not None:
+            return
+        self.supervisor.suspend()
+        for process in [*self.supervisor.children(recursive=True), self.supervisor]:
+            with contextlib.suppress(psutil.NoSuchProcess):
+                process.kill()
+        self.supervisor.wait()
+        shutil.rmtree(self.state, ignore_errors=True)
+
+
+def measure_lost_host() -> dict[str, float]:
+    """The whole pause, and the part of it after Nimbus has declared the host lost, in seconds."""
+    with Cluster(slots=WORKERS) as cluster, contextlib.ExitStack() as stack:
+        host = SecondHost(cluster)
+        stack.callback(host.lose)
+
+        def count_hosts() -> int:
+            return sum(supervisor.alive for supervisor in cluster.client.cluster().supervisors)
+
+        def is_copied() -> bool:
+            checkpoints = cluster.client.topology("paused").statistics().checkpoints
+            return checkpoints is not None and checkpoints.copies == 2 and checkpoints.total_bytes > LARGE_MB * 0.9e6
+
+        wait_until(lambda: count_hosts() == 2, READY_S, "the second host did not start")
+        job = Job(cluster, "large", 0.0, "never")
+        job.deploy()
+        job.catch_up()
+        wait_until(is_copied, READY_S, "the state was not copied")
+        host.lose()
+        lost_at = time.monotonic()
+        wait_until(lambda: count_hosts() == 1, READY_S, "the host was not declared lost")
+        declared_at = time.monotonic()
+        wait_until(lambda: job.read_results() > lost_at, READY_S, "no new results came")
+        resumed_at = time.monotonic()
+        job.catch_up()
+        job.check_counts()
+    pause_s, recovery_s = resumed_at - lost_at, resumed_at - declared_at
+    return {"state_mb": LARGE_MB, "pause_s": round(pause_s, 2), "recovery_s": round(recovery_s, 2)}
+
+
 def pauses(cluster: Cluster, wish: Wish) -> Result:
     """Heavy code takes `wish.seconds` to import."""
     figures: dict[str, Any] = {}
@@ -137,4 +192,5 @@ def pauses(cluster: Cluster, wish: Wish) -> Result:
             "heavy": jobs[kind].result(),
             "heavy_spares": measure_job(kind, wish.seconds, "always"),
         }
+    figures["lost_host"] = measure_lost_host()
     return result("pauses", workers=WORKERS, acking=True, lost=0, load_s=wish.seconds, **figures)

@@ -5,11 +5,13 @@ import os
 import time
 from pathlib import Path
 
-from rainband import Bolt, ReliableSpout, Sink, State, StatefulBolt, TopologyBuilder
+from rainband import Bolt, MapState, ReliableSpout, Sink, State, StatefulBolt, TopologyBuilder
 
 WORKERS = 3
 ROWS_PER_S = 100
 KEYS = 61
+LARGE_MB = 100
+ENTRY_BYTES = 1000
 
 
 def load_model(folder, seconds):
@@ -33,6 +35,9 @@ class Numbers(ReliableSpout):
 
     def __init__(self, began):
         self.began = began
+
+    def reads_from(self):
+        return {"system": "numbers"}
 
     def open(self, context):
         self.next = context.task_index
@@ -67,9 +72,22 @@ class Count(StatefulBolt):
         self.emit([tup["n"], tup["key"], tup["due"], self.count])
 
 
+class LargeCount(Count):
+    entries = MapState()
+
+    def execute(self, tup):
+        if not self.count:
+            for number in range(LARGE_MB * 1_000_000 // ENTRY_BYTES // KEYS):
+                self.entries[number] = os.urandom(ENTRY_BYTES)
+        super().execute(tup)
+
+
 class Store(Sink):
     def __init__(self, folder):
         self.folder = folder
+
+    def writes_to(self):
+        return "results", "a file that all hosts see"
 
     def has_cheap_commits(self):
         return True
@@ -81,8 +99,8 @@ class Store(Sink):
 def topology(folder: str, kind: str, began: str):
     builder = TopologyBuilder("paused", config={"topology.workers": WORKERS, "topology.worker.imports": ["model"]})
     builder.set_spout("numbers", Numbers(float(began)), parallelism=WORKERS)
-    work = Count() if kind == "stateful" else Write(folder)
+    work = {"stateless": Write(folder), "stateful": Count(), "large": LargeCount()}[kind]
     builder.set_bolt("work", work, parallelism=WORKERS).fields_grouping("numbers", ["key"])
-    if kind == "stateful":
+    if kind != "stateless":
         builder.set_bolt("store", Store(folder), parallelism=WORKERS).fields_grouping("work", ["key"])
     return builder.create_topology()
