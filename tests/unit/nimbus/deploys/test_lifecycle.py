@@ -23,6 +23,7 @@ copying     activate   ACTIVE      nothing
 copying     deactivate INACTIVE    nothing
 copying     kill       KILLED      start_wait
 copying     elapsed    REBALANCING pause
+copying     cancel     INACTIVE    nothing
 saving      kill       KILLED      start_wait
 saving      elapsed    INACTIVE    nothing
 rebalancing kill       KILLED      start_wait
