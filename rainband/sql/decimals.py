@@ -64,7 +64,7 @@ def _for_each_decimal(kind: Any, make_converter: Callable[[int], Convert]) -> Co
     elif kind.id == "struct":
         convert = partial(_convert_struct, parts)
     elif kind.id == "map":
-        convert = partial(_convert_map, *parts.values())
+        convert = partial(_convert_map, parts["key"], parts["value"])
     else:
         convert = partial(_convert_list, *parts.values())
     return lambda value: None if value is None else convert(value)

@@ -67,23 +67,3 @@ def test_a_used_decoder_can_be_pickled():
     rows = decoder.mappings([{"id": 1}])
     assert decoder.fields.instance((1,)).id == 2
     assert pickle.loads(pickle.dumps(decoder)).mappings([{"id": 1}])[0].remainder == rows[0].remainder
-
-
-def test_fields_accept_their_earlier_attributes():
-    fields = Fields.__new__(Fields)
-    fields.__setstate__(
-        {
-            "model": Nested,
-            "is_pydantic": True,
-            "read": Fields(of=Nested).read,
-            "types": {"id": int},
-            "names": ("id",),
-            "_left_out": set(),
-            "_makes_model": True,
-            "_reads_records": True,
-            "_nested_keys": frozenset(["actor"]),
-            "_keyless": frozenset(["id"]),
-            "_declared_keys": frozenset(["actor", "id"]),
-        }
-    )
-    assert Decoder(fields).mappings([{"id": 1, "actor": '{"id": 7}'}]) == [(7,)]

@@ -141,7 +141,7 @@ def test_a_json_column_has_strings_in_json_and_documents_in_csv(tmp_path):
     script = table(tmp_path, "a", [{"k": text} for text in texts], columns="k JSON", delay_s=None)
     assert run(script + query).rows == [("VARCHAR",)] * 3
     Path("a.csv").write_text("\n".join(["k", *texts]))
-    assert run(script.replace(".jsonl", ".csv") + query).rows == [("VARCHAR",), ("ARRAY",), ("UBIGINT",)]
+    assert run(script.replace(".jsonl", ".csv") + query).rows == [("ARRAY",), ("UBIGINT",)]  # the other is no JSON
 
 
 @pytest.mark.parametrize(

@@ -149,7 +149,6 @@ def test_rows_age_out_only_where_the_result_changes_anyway():
     [
         ("INSERT INTO totals SELECT k, v FROM a WHERE t > now()", "never age out"),
         ("SELECT k FROM a, (SELECT now() AS moment) WHERE t > moment", "only when a task starts"),
-        ("SELECT t::TIMESTAMP_NS AS t FROM a", "nanoseconds"),
     ],
 )
 def test_what_runs_otherwise_than_it_reads_gets_a_warning(script, warning):

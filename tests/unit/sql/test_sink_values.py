@@ -95,6 +95,11 @@ def test_a_users_own_sink_gets_the_usual_values_but_no_months(tmp_path):
     assert ["Cast the column term to VARCHAR" in letter.error for letter in result.dead] == [True]
 
 
+def test_a_users_own_sink_is_warned_that_python_cuts_nanoseconds():
+    (warning,) = topology_of("SELECT '2026-03-01'::TIMESTAMP_NS AS t").warnings
+    assert "writes t without its nanoseconds" in warning
+
+
 @pytest.mark.parametrize(
     ("options", "written"),
     [
