@@ -125,7 +125,7 @@ AGGREGATES = [
     (lambda keyed, **options: keyed.sum(n_of, **options), [*range(40), 1 << 70, None]),
     (lambda keyed, **options: keyed.mean(n_of, **options), [*range(40), 0.5, None]),
     (lambda keyed, **options: keyed.max("n", **options), NUMBERS),
-    (lambda keyed, **options: keyed.aggregate(set, with_number, merge=operator.or_, **options), NUMBERS),
+    (lambda keyed, **options: keyed.aggregate(set, with_number, merge=operator.or_, ordered=False, **options), NUMBERS),
     # Which of these rows are bad depends on their order, and on the rows before a restart.
     (lambda keyed, **options: keyed.min(n_of, **options), [*range(40), "n/a", None]),
     (lambda keyed, **options: keyed.sum("n", **options), [*range(40), 0.5, Decimal("0.25")]),

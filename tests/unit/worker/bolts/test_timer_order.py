@@ -92,10 +92,14 @@ def test_a_tuple_waits_for_a_timer_from_before_a_deploy_and_other_keys_do_not(co
         assert job.emitted("watchdog", "beats")[-1:] == [("pump", 100)]
 
 
-def test_a_tuple_behind_the_watermark_is_not_late():
+def test_a_tuple_behind_the_watermark_is_not_late_but_gives_a_notice_if_it_has_missed_a_timer():
     with drive_topology(build(Watchdog(), [])) as job:
         job.send("beats-0", ["pump", 500], ["valve", 0])
         assert job.emitted("watchdog", "beats") == [("pump", 500), ("valve", 0)]
+        assert not job.errors()
+        job.send("beats-0", ["valve", 30])
+        (notice,) = job.errors()
+        assert "after a later timer had fired" in notice.error
 
 
 def test_a_busy_key_catches_up_once_its_timer_has_fired():
