@@ -1,8 +1,11 @@
 """Which topologies may use something that only their own hosts have."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from rainband import Bolt, Sink, Spout, TopologyBuilder
+from rainband.cli.submitting.guarantees import describe_lost_host
 from rainband.sinks import FileSink, HttpSink, SqlSink, StompSink
 from rainband.sources import FileSpout, IterableSpout, KafkaSpout, MqttSpout, RedisStreamSpout, SqlSpout
 from rainband.sql import Query
@@ -109,3 +112,23 @@ def test_a_secret_counts_once_a_task_has_read_it():
         secrets.find(name)
     assert secrets.list_local(shares_loopback=True) == {"FILE", "CATALOG"}
     assert secrets.list_local(shares_loopback=False) == {"FILE", "CATALOG", "KAFKA"}
+
+
+@pytest.mark.parametrize(
+    ("hosts", "outcome"),
+    [
+        (["10.0.0.1", "10.0.0.1"], ""),
+        (
+            ["127.0.0.1", "127.0.0.2"],
+            "it moves by itself, as it names no local file or localhost, unless a secret does",
+        ),
+        (["10.0.0.1", "10.0.0.2"], "it waits for that host, or for `rainband drain`, because 'out' uses localhost"),
+    ],
+)
+def test_submit_says_what_a_lost_host_means_if_there_are_several(hosts, outcome):
+    builder = TopologyBuilder("job")
+    builder.set_spout("rows", IterableSpout([{"id": 1}]))
+    builder.set_bolt("out", HttpSink("http://localhost/rows")).shuffle_grouping("rows")
+    supervisors = [SimpleNamespace(host=host, alive=True) for host in hosts]
+    line = describe_lost_host(builder.create_topology().plan, supervisors)
+    assert line.removeprefix("if a host is lost: ") == outcome
