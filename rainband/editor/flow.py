@@ -131,6 +131,12 @@ class Flow:
             one for one in [name, *[f"{name} ({n + 2})" for n in range(len(self.steps))]] if one not in self.steps
         )
 
+    @property
+    def parameters(self) -> tuple[str, ...]:
+        """The names of its `$name` parameters, in the order of the text."""
+        tokens = [token for statement in self.statements for token in statement.tokens]
+        return tuple(dict.fromkeys([token.text[1:] for token in tokens if token.kind == "parameter"]))
+
     def place(self, offset: int) -> tuple[int, int]:
         """The line and the column, from 1."""
         lines = NEWLINE.split(self.text[:offset])

@@ -18,7 +18,7 @@ TOKEN = re.compile(
     r"""(?P<space>[\s\ufeff]+)|(?P<comment>--[^\r\n]*|/\*)
     |(?P<string>[eE]'(?:[^'\\]|\\.|'')*+'|'(?:[^']|'')*+'|\$(?P<tag>[^\W\d]\w*|)\$.*?\$(?P=tag)\$)
     |(?P<quoted>"(?:[^"]|"")*+")|(?P<unclosed>(?:['"]|\$(?:[^\W\d]\w*)?\$).*)
-    |(?P<number>\d[\d_]*(?:\.\d*)?(?:[eE][+-]?\d+)?)|(?P<word>[^\W\d][\w$]*)
+    |(?P<parameter>\$[^\W\d]\w*)|(?P<number>\d[\d_]*(?:\.\d*)?(?:[eE][+-]?\d+)?)|(?P<word>[^\W\d][\w$]*)
     |(?P<sign>->>?|(?:(?!/\*)[<>=!|&~^@*/:%])+|.)""",
     re.VERBOSE | re.DOTALL,
 )

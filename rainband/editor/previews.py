@@ -30,11 +30,13 @@ from rainband.editor.spelling import MISSING
 from rainband.errors import RainbandError, UsageError, describe_error
 from rainband.errors.passwords import without_passwords
 from rainband.sql.database import connect
+from rainband.sql.parameters import MissingArgument
 from rainband.sql.planning.relations import Relation
-from rainband.sql.syntax import AppendOnlySink, Located, NeedsWatermark, Node, QueryRefused, parse
+from rainband.sql.syntax import AppendOnlySink, Located, NeedsWatermark, Node, QueryRefused
 from rainband.topology.secrets import Secrets
 
 IN_FORMS = {
+    MissingArgument.subcode: "Click Deploy, and enter it there. Previews then use it too",
     NeedsWatermark.subcode: "Choose the event time in the form of its source, which gives it a WATERMARK",
     AppendOnlySink.subcode: (
         "Use a sink with a key, such as SQLite, which needs no server. Or write a log of the changes"
@@ -98,7 +100,7 @@ class Trial:
         inputs = [self.keys[source] for _, source in statement.reads]
         self.keys[step] = key_of(
             self.keys.get(step), source_of(statement.tokens), inputs, self.functions, self.by_majority,
-            self.pasted.get(step.name.lower()), step.is_sink,
+            self.pasted.get(step.name.lower()), step.is_sink, self.order.parameters,
         )  # fmt: skip
         try:
             self._check_filled(statement, step)
@@ -227,7 +229,7 @@ class Trial:
     def _parsed(self, statement: Statement) -> Node:
         """With its lines and columns in the whole text."""
         line, column = self.flow.place(statement.start)
-        return parse("\n" * (line - 1) + " " * (column - 1) + source_of(statement.tokens))[0]
+        return self.script.parse("\n" * (line - 1) + " " * (column - 1) + source_of(statement.tokens))[0]
 
     def _step_at(self, line: int, column: int) -> Step | None:
         before = [one for one in self.flow.statements if self.flow.place(one.start) <= (line, column)]

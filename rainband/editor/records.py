@@ -55,6 +55,7 @@ class PreviewOrder(Order, frozen=True):
     """`samples` has rows to use instead of those of a source, by table. Each step answers with up to `rows_max` rows.
 
     With `keep_samples`, what was read for an earlier preview is used again. With `as_text`, all values are text.
+    `parameters` has the value of each `$name` in the text.
     """
 
     text: str
@@ -62,6 +63,7 @@ class PreviewOrder(Order, frozen=True):
     rows_max: Annotated[int, msgspec.Meta(ge=0, le=100_000)] = 10_000
     keep_samples: bool = False
     as_text: bool = False
+    parameters: dict[str, str] = {}
 
 
 class DeployOrder(Order, frozen=True):
@@ -76,6 +78,7 @@ class DeployOrder(Order, frozen=True):
     rename_state: dict[str, str] = {}
     version: str | None = None
     overwrite: bool = False
+    parameters: dict[str, str] = {}
 
 
 class ComparedFlow(Order, frozen=True):
@@ -175,13 +178,14 @@ class DrawnStep(Record, frozen=True):
 class DrawnFlow(Record, frozen=True):
     """The text after an edit, its steps, and the name of the step that the edit has `chosen`.
 
-    The flow runs as the `topology` of that name.
+    The flow runs as the `topology` of that name, and needs a value for each of its `parameters`.
     """
 
     text: str
     steps: tuple[DrawnStep, ...]
     chosen: str
     topology: str
+    parameters: tuple[str, ...] = ()
 
 
 class StepError(Record, frozen=True):

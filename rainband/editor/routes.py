@@ -122,9 +122,8 @@ class Editor:
             values = flow.steps[chosen].form[1]
             is_number = any(one.family == "number" and one.path in values["arguments"] for one in edit.columns)
             self._add_function(edit.module, values["_function"], is_number)
-        return DrawnFlow(
-            text, tuple(map(partial(_drawn, flow), flow.steps.values())), chosen, component_name(order.name)
-        )
+        steps = tuple(map(partial(_drawn, flow), flow.steps.values()))
+        return DrawnFlow(text, steps, chosen, component_name(order.name), flow.parameters)
 
     def _add_function(self, module: str, name: str, is_number: bool) -> None:
         file = self.folder.open(module, is_module=True)
@@ -149,10 +148,12 @@ def _route(
 
 
 def _for_audit(order: msgspec.Struct) -> object:
-    """Texts and samples are long, and may be private. A checksum says which text it was."""
+    """Texts, samples and the values of parameters may be private. A checksum says which text it was."""
     fields = {name: value for name, value in msgspec.structs.asdict(order).items() if name not in ("samples", "edit")}
     if "text" in fields:
         fields["sha256"] = sha256(fields.pop("text").encode()).hexdigest()
+    if "parameters" in fields:
+        fields["parameters"] = list(fields["parameters"])
     return fields
 
 

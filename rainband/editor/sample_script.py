@@ -66,7 +66,7 @@ class SampleScript(Script):
     """A script whose sources are their samples. These end, unless it `is_endless` like the flow after a deploy."""
 
     def __init__(self, trial: Trial, is_endless: bool = False) -> None:
-        super().__init__((), (), trial.by_majority)
+        super().__init__((), (), trial.by_majority, parameters=trial.order.parameters)
         self.trial = trial
         self.is_endless = is_endless
         self.further: dict[Table, Callable[[], Sample]] = {}  # reads on, for each source whose sample is cut

@@ -327,6 +327,28 @@ def test_a_finished_flow_says_that_a_change_has_no_effect(shop):
     shop.look("warnings")
 
 
+@pytest.mark.skipif(not LONG, reason="set RAINBAND_LONG=1")
+def test_the_dialog_asks_for_parameters(shop):
+    text = """CREATE TABLE orders (customer INT, cents INT) WITH (connector = 'file', path = $folder || '/o.csv');
+CREATE TABLE kept WITH (connector = 'sqlite', url = 'sqlite:///' || $folder || '/kept.db');
+INSERT INTO kept SELECT cents, $note AS note FROM orders WHERE customer = 2;
+"""
+    assert shop.served.post("/api/flows/save", {"name": "staged", "text": text})[0] == 200
+    shop.open("flows/staged")
+    shop.browser.until_text("$folder has no value")
+    shop.user.click("Deploy")
+    shop.user.enter("parameter folder", str(shop.home))
+    shop.user.enter("parameter note", "it's <b>")
+    shop.user.click("Use these values")
+    shop.browser.until_text("The cluster would accept this flow")
+    shop.look("parameters")
+    shop.user.click(selector="button.sure")
+    shop.browser.until_text("Version 1 has finished")
+    with closing(sqlite3.connect(shop.home / "kept.db")) as reader:
+        assert reader.execute("SELECT cents, note FROM kept").fetchall() == [(5, "it's <b>")]
+    assert shop.served.post("/api/flows/running", {"name": "staged", "text": text})[1]["differences"] == []
+
+
 def test_edit_says_that_its_nimbus_does_not_answer(tmp_path):
     command = [sys.executable, "-P", "-m", "rainband", "edit", str(tmp_path), "--json", "--port=0"]
     pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "env": {**os.environ, "HOME": str(tmp_path)}}

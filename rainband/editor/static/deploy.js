@@ -9,6 +9,8 @@ import { isFinished, linkOf, problem, status, verdict, words } from "./words.js"
 
 const OWNS = "option.owns_table";
 
+const quoteForShell = (word) => (/^[\w.=/-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
+
 export class Deploy {
   constructor(page) {
     Object.assign(this, { page, stream: null, asked: null, errors: [] });
@@ -71,12 +73,17 @@ export class Deploy {
     page.draw();
     try {
       await draft.queue;
+      if (draft.parameters.some((name) => !draft.entered.has(name))) {
+        Object.assign(asked, { busy: "", found: null });
+        page.draw();
+        return;
+      }
       if (isDryRun) {
         const { topologies, killed = [] } = await ask("/api/topologies");
         asked.resumes = killed.some((one) => one.name === draft.topology && one.only_copy_of);
         asked.replaces = asked.resumes || topologies.some((one) => one.name === draft.topology);
       }
-      const order = { name: draft.name, text: draft.text, version: draft.file.version, overwrite: asked.overwrite, replace: asked.replaces, drop_state: asked.handover.dropState, rename_state: asked.handover.renameState };
+      const order = { name: draft.name, text: draft.text, version: draft.file.version, overwrite: asked.overwrite, replace: asked.replaces, drop_state: asked.handover.dropState, rename_state: asked.handover.renameState, parameters: draft.values };
       if (isDryRun) [asked.found, asked.now] = [await call("deploy", { ...order, dry_run: true }), asked.resumes ? { components: {} } : asked.replaces && await ask(this.path)];
       else await this.submit(order, asked);
     } catch (error) {
@@ -101,6 +108,28 @@ export class Deploy {
     page.choose((sinks.find((step) => step.name === page.chosen) ?? sinks[0]).name);
     page.rows.showLive();
     this.asked = null;
+  }
+
+  /** A field for each $parameter. Other values need another dry run before they can be deployed. */
+  parameterFields() {
+    const { page, asked } = this;
+    const { draft } = page;
+    if (!draft.parameters.length) return null;
+    const enter = (name) => (event) => {
+      draft.entered.set(name, event.target.value);
+      Object.assign(asked, { found: null, failed: null });
+      page.draw();
+    };
+    const check = (event) => {
+      event.preventDefault();
+      draft.preview();
+      this.request(true);
+    };
+    return h("form", { key: "parameters", class: "parameters", onsubmit: check },
+      h("p", null, "This flow has parameters. Previews use these values too."),
+      draft.parameters.map((name) => h("label", { key: name }, h("code", null, `$${name}`),
+        h("input", { name: `parameter ${name}`, value: draft.entered.get(name) ?? "", required: true, autocomplete: "off", spellcheck: "false", disabled: !!asked.busy, oninput: enter(name) }))),
+      h("button", { key: "check", type: "submit", disabled: !!asked.busy || !!asked.found }, "Use these values"));
   }
 
   /** Rows of an earlier version would stay in a table beside the new results, unless its sink owns it. */
@@ -130,13 +159,14 @@ export class Deploy {
     const title = replaces ? `Replace the ${asked.resumes ? "killed" : "running"} ${page.name}` : `Deploy ${page.name}`;
     const does = !replaces ? "starts it from the beginning of its sources" : asked.resumes ? "continues where it was killed" : now?.status === "INACTIVE" ? "starts it in place of the stopped version" : "replaces the running version";
     const isUnused = failed?.reason === "nothing_to_run";
-    const file = /^[\w.-]+$/.test(page.name) ? `${page.name}.sql` : `'${page.name}.sql'`;
+    const file = quoteForShell(`${page.name}.sql`);
+    const values = Object.entries(page.draft.values).map(([name, value]) => ` ${quoteForShell(`${name}=${value}`)}`).join("");
     return h("dialog", { key: "deploy", class: "wide", "aria-label": title, ref: (dialog) => dialog.showModal(), onclose: () => { if (this.asked === asked) this.asked = null; page.draw(); } },
-      h("h2", null, title), busy && h("p", { key: "busy", role: "status" }, busy),
+      h("h2", null, title), this.parameterFields(), busy && h("p", { key: "busy", role: "status" }, busy),
       found && !failed && [!busy && !found.refused && h("p", { key: "accepted" }, `The cluster would accept this flow. ${replaces ? "Replace" : "Deploy"} saves ${page.name}.sql and ${does}.`), this.warnings(), review(found),
         now ? [handover.view(found, now, !!busy), handover.startsOver && this.emptying()] : found.components.filter((one) => one.result === "refused").map(({ why, fix }) => h("div", null, problem({ message: why, fix })))],
       failed && problem(isUnused ? { message: "this flow has no sink", fix: "Add one after the last step. For a live table or chart, use SQLite, which needs no server." } : failed),
-      h("details", { key: "command" }, h("summary", null, "In a terminal"), "In the flows folder: ", h("code", null, `rainband submit ${file}${replaces ? " --replace" : ""}${handover.options}`)),
+      h("details", { key: "command" }, h("summary", null, "In a terminal"), "In the flows folder: ", h("code", null, `rainband submit ${file}${replaces ? " --replace" : ""}${handover.options}${values && ` --${values}`}`)),
       h("footer", { key: "footer" }, h("button", { key: "cancel", type: "button", onclick: (event) => event.target.closest("dialog").close() }, this.isSending ? "Close" : "Cancel"),
         failed?.code === "file_changed" && h("button", { type: "button", class: "danger", onclick: () => { asked.overwrite = true; this.request(true); } }, "Overwrite the file"),
         h("button", { key: "sure", type: "button", class: "sure", disabled: !!busy || !!failed || !found || found.refused, onclick: () => this.request(false) }, replaces ? "Replace" : "Deploy")));

@@ -17,11 +17,18 @@ export class Draft {
   constructor(name) {
     Object.assign(this, { name, file: null, text: "", steps: [], past: [], future: [], samples: {}, previews: new Map(), errors: [], waiting: 0, rowsMax: SHOWN_ROWS });
     this.columns = new Map(); // the last known ones of each step, which forms offer even while it has an error
+    this.parameters = []; // the names of its $parameters
+    this.entered = new Map(); // their values, which are not saved with the file
     this.queue = Promise.resolve();
   }
 
   get isChanged() {
     return !!this.file && this.text !== this.file.text;
+  }
+
+  /** The values that were entered for the parameters that the text still has. */
+  get values() {
+    return Object.fromEntries([...this.entered].filter(([name]) => this.parameters.includes(name)));
   }
 
   step(name) {
@@ -49,7 +56,7 @@ export class Draft {
 
   async show(text, edit) {
     const drawn = await call("edit", { name: this.name, text, edit });
-    Object.assign(this, { text: drawn.text, steps: drawn.steps, topology: drawn.topology });
+    Object.assign(this, { text: drawn.text, steps: drawn.steps, topology: drawn.topology, parameters: drawn.parameters });
     return drawn.chosen;
   }
 
@@ -95,7 +102,7 @@ export class Draft {
 
   async previewAll() {
     while (this.wanted) {
-      const body = { text: this.text, samples: this.samples, rows_max: this.rowsMax, as_text: true, keep_samples: this.wanted.keep };
+      const body = { text: this.text, samples: this.samples, parameters: this.values, rows_max: this.rowsMax, as_text: true, keep_samples: this.wanted.keep };
       this.wanted = null;
       try {
         const { steps, errors } = await call("preview", body);

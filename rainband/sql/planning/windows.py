@@ -137,6 +137,10 @@ def lengths_of(call: Node, binder: Binder) -> tuple[int, int, int, str]:
     """The step, the size, the offset and the zone in a call of TUMBLE, HOP or SESSION. Raises QueryRefused."""
     kind, arguments = function_name(call), call.expressions[2:]
     has_more = kind != "session" and len(arguments) > len(FORMS[kind])
+    if has_more and arguments[-1].find(exp.Column):
+        problem = f"the time zone and the offset of {kind.upper()} must be constants, but {label(arguments[-1])} is not"
+        fix = "Write a zone such as 'Asia/Tokyo'. For a zone in each row, GROUP BY date_trunc('day', t AT TIME ZONE tz)"
+        raise QueryRefused(at(arguments[-1], problem), fix)
     is_local = has_more and arguments[-1].is_string and binder.duration(arguments[-1]) is None
     zone = _zone(arguments.pop(), binder) if is_local else ""
     has_offset = kind != "session" and len(arguments) == len(FORMS[kind]) + 1
