@@ -520,7 +520,8 @@ def test_an_ending_finishes_confirmed_rows_or_states_their_number(
     # The count is from the heartbeats or the last checkpoint, and may include rows that were about to be confirmed.
     assert 0.8 * total - 5 <= stated <= 1.25 * total + job.unconfirmed_max * len(lost)
     assert stated or not total
-    assert {path.name for path in job.project.iterdir()} <= {job.file, "parts.py", "__pycache__"}
+    kept = {f"{job.name}.state"} if kind is SqlJob else set()  # every step of a query counts as stateful
+    assert {path.name for path in job.project.iterdir()} <= {job.file, "parts.py", "__pycache__", *kept}
 
 
 def test_a_kill_keeps_rows_that_were_confirmed_after_the_last_heartbeat(get_cluster, tmp_path):

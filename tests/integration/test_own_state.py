@@ -60,4 +60,5 @@ def test_totals_survive_stops_and_crashes_with_any_number_of_processes(tmp_path)
             finally:
                 run.send_signal(ending)
                 run.wait(60)
+            assert run.returncode == (130 if ending == signal.SIGINT else -ending), run.stdout.read()
     assert not (tmp_path / "shop.state" / ".daemons").exists()
