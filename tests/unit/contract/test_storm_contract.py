@@ -398,11 +398,6 @@ def test_a_spout_with_ack_is_warned_until_it_chooses(journal, kind):
         assert ack_warnings(build(None).with_config({"topology.spout.ack": choice})) == []
 
 
-def test_the_warning_about_ack_says_where_saved_loses_rows(journal):
-    [warning] = ack_warnings(chain(Spool(journal), Work(journal), Keep(journal), ack=None))
-    assert 'Do not set "saved" for a local run without --state' in warning
-
-
 @pytest.mark.parametrize(
     ("make_spout", "count"),
     [

@@ -188,7 +188,7 @@ def test_a_backlog_does_not_wait_for_a_table_that_rests(tmp_path, monkeypatch):
 
 
 def test_an_old_table_does_not_hold_back_a_spout_that_ends_the_input(tmp_path, monkeypatch):
-    monkeypatch.setattr("rainband.local.cluster._as_only_run", lambda topology: topology)  # as if it had state
+    monkeypatch.setattr("rainband.local.cluster.as_only_run", lambda topology: topology)  # as if it had state
     builder = StreamBuilder("shop")
     orders = builder.source([{"user": 1, "at": 5000}, {"user": 1, "at": 5001}], event_time="at").key_by("user")
     pairs = orders.asof_join(read(builder, "rates", [{"user": 1, "at": 0}]), lateness_s=0)

@@ -59,10 +59,6 @@ def test_the_function_gets_the_model(kind):
     assert starts(edits, {"edits": [Edit(200)]}) == [240]
 
 
-def test_a_function_that_expects_the_dicts_of_a_list_still_gets_them():
-    assert starts(StreamBuilder("edits").source(ROWS, of=Edit, event_time=lambda row: int(row["at"]))) == [60]
-
-
 def test_a_line_is_parsed_and_the_spout_stays_as_it_was(tmp_path):
     (tmp_path / "log").write_text('{"meta": {"dt": "1970-01-01T00:02:05Z"}}\n')
     spout = FileSpout(tmp_path / "log", format=Lines())

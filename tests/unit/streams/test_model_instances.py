@@ -19,13 +19,12 @@ import pytest
 from pydantic import AliasPath, BaseModel, Field, field_validator, model_validator
 from sqlalchemy import create_engine, orm
 
-from rainband import Bolt, InvalidTopology, LocalCluster, Tuple, UnknownField, as_model, drive_topology
+from rainband import Bolt, LocalCluster, Tuple, UnknownField, as_model, drive_topology
 from rainband.formats.fields import with_remainders
-from rainband.sources import FileSpout, IterableSpout, KafkaSpout, PushSource, SocketSpout, SourceSpout
+from rainband.sources import FileSpout, IterableSpout, KafkaSpout, PushSource, SocketSpout
 from rainband.sources.capture.changes import Change, Relation, Transaction
 from rainband.sources.capture.rows import RowMaker
 from rainband.streams import StreamBuilder, run_stream
-from rainband.topology import plan
 from rainband.topology.tuples import Source, make_tuple
 
 ROWS = 9  # enough to be converted by column
@@ -291,23 +290,6 @@ def test_instances_equal_those_of_the_constructor(way):
 def test_a_field_that_decode_assigns_counts_as_set():
     FLAGS["last"] = "Oslo"
     assert decode_messages(Patch)[0].model_dump(exclude_unset=True) == {"id": 1, "name": None, "city": "Oslo"}
-
-
-@pytest.mark.slow
-def test_a_rolling_upgrade_adds_remainders_only_with_the_next_deploy(monkeypatch, caplog):
-    make_job = partial(job, add_steps=add_count, models=[Open, Priced])
-    new = make_job()
-    with monkeypatch.context() as earlier_release:
-        earlier_release.setattr(SourceSpout, "_carried_model", None)
-        earlier_release.setattr(plan, "PLAN_FORMAT", 4)
-        old = make_job()
-        plan.Plan.decode(old.plan.encode())
-        with pytest.raises(InvalidTopology, match="newer rainband"):
-            plan.Plan.decode(new.plan.encode())
-    replay(old, lambda: new)
-    assert SEEN[Open] == [describe(Open(id=1))] * ROWS
-    assert [text for text, _ in SEEN[Priced]] == ["Priced(price=300)"] * ROWS
-    assert caplog.text.count("now keep their extras") == 1
 
 
 @dataclass

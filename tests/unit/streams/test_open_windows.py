@@ -5,6 +5,7 @@ import random
 import pytest
 
 from rainband import LocalCluster, Sliding, Tumbling, drive_topology
+from rainband.build import compiled
 from rainband.sources import FileSpout, IterableSpout
 from rainband.streams import StreamBuilder
 from rainband.streams.open_windows import KEYS_PER_REPORT, PANES_PER_KEY, OpenWindows
@@ -75,6 +76,7 @@ class ManyPanes:
         return [(start, 1) for start in range(100 * PANES_PER_KEY)]
 
 
+@pytest.mark.skipif(compiled(), reason="compiled code takes only a real ListEditor")
 def test_a_report_scans_fewer_keys_if_they_have_many_panes():
     panes = ManyPanes()
     windows = OpenWindows(Tumbling(1), panes).count(KEYS_PER_REPORT, watermark=0.0, panes_added=0)

@@ -65,6 +65,6 @@ def test_the_first_matching_code_adopts_the_answers_of_0_3_0(tmp_path):
     program = "MODEL, LABELS = 'small', [{}]\nfrom functools import partial\nf = partial(str.format, MODEL, LABELS)"
     old = answers_of(tmp_path, program, 7)
     assert old.version.hex()[:16] == "e902d05e2b6761c1"
-    del old.fingerprint, old.prefix  # as that release has pickled it
+    old._is_heir = lambda: True  # that release stored its answers under the version, and recorded no heir
     assert kept(old, "old") == "old"
     assert [kept(answers_of(tmp_path, program, constant), constant) for constant in (7, 8, 7)] == ["old", 8, "old"]

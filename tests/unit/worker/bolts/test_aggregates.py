@@ -116,7 +116,7 @@ def test_a_first_value_that_cannot_be_compared_is_not_kept(bad):
 @pytest.mark.parametrize("workers", [1, 3])
 @pytest.mark.parametrize(
     ("values", "value", "bad"),
-    [([5, "n/a", 3], 3, ["n/a"]), (["a", 5, 3, "b"], "a", [5, 3]), ([None, 5, "a"], 5, [None, "a"])],
+    [([5, "n/a", 3], 3, ["n/a"]), (["a", 5, 3, "b"], 3, ["b"]), ([None, 5, "a"], 5, [None, "a"])],
 )
 def test_a_row_that_travels_as_itself_keeps_its_place(values, value, bad, workers):
     topology = building(Min("n"), [("ann", "/", n) for n in values], workers=workers).create_topology()

@@ -52,7 +52,7 @@ def test_a_table_is_read_back_with_earlier_rows_but_without_deleted_ones_or_fore
         database.executescript("""CREATE TABLE "my people" (id INTEGER PRIMARY KEY, who TEXT, salary INT);
             INSERT INTO "my people" VALUES (0, 'zoe', 9)""")
     options = {"url": f"sqlite:///{tmp_path}/shop.db", "key": ["id"], "delete_if": {"op": "delete"}}
-    found = held(SqlSink("my people", **options), CHANGES)
+    found = held(SqlSink("my people", owns_table=False, **options), CHANGES)
     assert (found.is_read_back, found.has_more, found.problem) == (True, False, "")
     assert found.rows == ({"id": str(2**53 + 1), "who": "cy"}, {"id": 1, "who": "ann"}, {"id": 0, "who": "zoe"})
 
