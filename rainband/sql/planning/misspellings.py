@@ -47,5 +47,6 @@ def _sample_keys(table: Table) -> Collection[str]:
     if block is None or block.columns:  # the header of a CSV file has its own check
         return ()
     if block.keys is not None:
-        return block.keys(0)
+        keys: Collection[str] = block.keys(0)
+        return keys
     return keys_in(block.records) if isinstance(block.layout, Json) else ()
