@@ -33,3 +33,11 @@ def test_neither_submit_nor_a_worker_of_a_stream_job_loads_the_daemons(tmp_path)
         running = client.topology("job")
         running.wait_drained(60)
         assert running.state("modules", "key") == {"value": []}
+
+
+def test_a_job_loads_only_its_own_connectors():
+    program = "from rainband.sinks import FileSink; from rainband.sources import FileSpout"
+    program += "; import sys; print(*sys.modules)"
+    loaded = subprocess.check_output([sys.executable, "-P", "-c", program], text=True).split()
+    assert "rainband.sinks.files" in loaded
+    assert [name for name in loaded if name.startswith(("rainband.sinks.kafka", "rainband.sources.mysql"))] == []
