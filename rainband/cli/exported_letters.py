@@ -54,7 +54,7 @@ def discard_exported(running: Running, path: Path, component: str | None, yes: b
     """Discard those of the exported dead letters that are still stored, and ask first in a terminal."""
     exported = read_exported_ids(path, late)
     noun = "late rows" if late else "dead letters"
-    stored = running.dead_letters(late, component=component)
+    stored = running.dead_letters(late, component=component, whole=False)
     if stored.silent:
         raise UsageError(f"{', '.join(stored.silent)} did not respond, so nothing was discarded", "Try again")
     ids = [letter.id for letter in stored.letters if letter.id in exported and component in (None, letter.component)]

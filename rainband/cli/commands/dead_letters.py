@@ -113,7 +113,7 @@ def list_letters(
         limit = SHOWN
         newest = True
     by_error = not (late or as_json)
-    stored = running.dead_letters(late=late, component=component, limit=limit, newest=newest, by_error=by_error)
+    stored = running.dead_letters(late, component, limit, newest=newest, by_error=by_error, whole=as_json)
     if as_json:
         print_json(stored)
         return
@@ -207,7 +207,7 @@ def discard_letters(
     """Discard, and ask first in a terminal. Dead letters that arrive while it asks are kept."""
     noun = "late row" if late else "dead letter"
     if not yes and sys.stdin.isatty():
-        stored = running.dead_letters(late, component=component, limit=1, newest=True)
+        stored = running.dead_letters(late, component=component, limit=1, newest=True, whole=False)
         count = len(set(ids)) or stored.kept - stored.of_others
         selected = counted(count, noun) if until is None else f"the {noun}s up to {until}"
         question = f"Permanently delete {selected} of {component or running.name}?"
