@@ -118,12 +118,18 @@ def test_only_a_run_with_the_only_copy_keeps_state(make_spout, keeps_totals, kee
         assert (choose_own_state(build(make_spout(), adds).create_topology()) is not None) == keeps
 
 
-def test_totals_continue_after_a_stop_and_end_with_the_input():
+def test_totals_continue_after_a_stop_and_after_the_queue_was_emptied():
     assert run(build(Queue()), [1000]) == 130
+    for rows in ([1], [], [2]):
+        assert run(build(Queue(ends=True)), rows) == 0
+    assert WRITTEN == [1000, 1001, 1003]
     assert os.listdir() == ["shop.state"]
-    assert run(build(Queue(ends=True)), [1]) == 0
-    assert WRITTEN == [1000, 1001]
-    assert os.listdir() == []
+
+
+@pytest.mark.parametrize("job", [build(UnknownQueue(ends=True)), build(Queue(ends=True), adds=False)])
+def test_an_end_removes_the_folder_if_rows_may_come_again_or_it_has_no_totals(job):
+    assert run(job, [1000]) == 0
+    assert (WRITTEN, os.listdir()) == ([1000], [])
 
 
 @pytest.mark.slow
