@@ -96,6 +96,7 @@ class Assignment(Record, frozen=True):
     gaps_accepted_in: int = -1  # the generation that `activate` has started after a gap in a source
     no_reuse_until: float = 0.0  # until this wall time, generations start in new processes: see the worker's `reuse.py`
     log_levels: dict[str, LogLevelOverride] = {}  # by logger, for the workers that start after `loglevel`
+    drops: int = 0  # selects its overflow folder: see `nimbus/deploys/drops.py`
 
     @property
     def is_in_transition(self) -> bool:

@@ -145,7 +145,9 @@ class Laws:
             if self.numbers.setdefault(entry.row.number, topology_id) != topology_id:
                 self.wrong("A5", f"{topology_id} has the number of {self.numbers[entry.row.number]}")
             if topology_id in old and old[topology_id].row.status is TopologyStatus.KILLED is not entry.row.status:
-                self.wrong("A5", f"{topology_id} was killed and is {entry.row.status}")
+                before_move = old[topology_id].row
+                if before_move.successor is None or not before_move.finishes_rows:  # or its deploy was refused
+                    self.wrong("A5", f"{topology_id} was killed and is {entry.row.status}")
 
     def _slots(self, new: dict[str, TopologyEntry]) -> None:
         owner: dict[Slot, str] = {}

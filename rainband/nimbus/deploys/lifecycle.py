@@ -35,7 +35,7 @@ class Phase(StrEnum):
 
 
 class TopologyEvent(StrEnum):
-    """Commands of users, the end of a wait (ELAPSED), and the discovery that a rebalance is impossible (CANCEL)."""
+    """Commands of users, the end of a wait (ELAPSED), and the discovery that a move is impossible (CANCEL)."""
 
     ACTIVATE = "activate"
     DEACTIVATE = "deactivate"
@@ -81,10 +81,12 @@ TABLE: dict[tuple[Phase, TopologyEvent], StatusChange] = {
     **{(phase, TopologyEvent.KILL): StatusChange(TopologyStatus.KILLED, TopologyAction.START_WAIT) for phase in Phase},
     (Phase.SAVING, TopologyEvent.ELAPSED): StatusChange(None),
     (Phase.REBALANCING, TopologyEvent.ELAPSED): StatusChange(TopologyStatus.REBALANCING, TopologyAction.PLACE_AGAIN),
+    (Phase.REBALANCING, TopologyEvent.CANCEL): StatusChange(None),
     (Phase.MOVING, TopologyEvent.ELAPSED): StatusChange(None),
     (Phase.RESCALING, TopologyEvent.ELAPSED): StatusChange(TopologyStatus.REBALANCING, TopologyAction.RESCALE),
     (Phase.RESCALING, TopologyEvent.CANCEL): StatusChange(None),
     (Phase.REPLACING, TopologyEvent.ELAPSED): StatusChange(TopologyStatus.KILLED, TopologyAction.HAND_OVER),
+    (Phase.REPLACING, TopologyEvent.CANCEL): StatusChange(None),
     (Phase.KILLING, TopologyEvent.ELAPSED): StatusChange(TopologyStatus.KILLED, TopologyAction.REMOVE),
 }
 REBALANCE_PHASES = (Phase.COPYING, Phase.REBALANCING, Phase.MOVING, Phase.RESCALING)

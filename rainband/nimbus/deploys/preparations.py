@@ -116,7 +116,8 @@ class Preparations:
         new = preparation.new
         old = topologies.find(new.name)
         schedule = topologies.schedule_after(old.entry, new, renamed)
-        placed = assignments.with_schedule(new, schedule, topologies.registry, {}, topologies.epoch)
+        drops = topologies.drops.count(new.name)
+        placed = assignments.with_schedule(new, schedule, topologies.registry, {}, topologies.epoch, drops=drops)
         kept_slots = old.entry.slots if new.topology_id == old.entry.topology_id else set()
         preparation.future = placed.assignment
         preparation.spare_hosts = {slot.supervisor for slot in placed.slots - kept_slots}

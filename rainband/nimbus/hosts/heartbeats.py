@@ -81,6 +81,7 @@ class Heartbeats:
             load_checks=self._load_checks.hear(beat, now),
             ended=tuple([one for one in gone if number_in(one) <= topologies.counter]),
             unknown=tuple([one for one in gone if number_in(one) > topologies.counter]),
+            dropped_overflow=topologies.drops.select_dropped(beat.overflow),
             restoring=tuple(restoring),
             is_restarting=is_restarting,
             loading=tuple([known.entry.topology_id for known in assigned if known.reports.is_loading()]),

@@ -1,4 +1,4 @@
-"""Tells an ending whether the rows that it waits for still move."""
+"""Tells an ending or a move whether the rows that it waits for still move."""
 
 from __future__ import annotations
 
@@ -8,7 +8,12 @@ from collections.abc import Sequence
 from rainband.config.settings import Config
 from rainband.records.heartbeats import WorkerHeartbeat
 from rainband.topology.plan import Plan
-from rainband.topology.rules.confirmed_rows import confirmed_bolts, confirming_spouts, count_unfinished
+from rainband.topology.rules.confirmed_rows import (
+    confirmed_bolts,
+    confirming_spouts,
+    count_unfinished,
+    list_unrepeatable_spouts,
+)
 
 
 class Progress:
@@ -56,3 +61,27 @@ class Progress:
             if sinks and sinks <= failing:
                 cut_off.add(name)
         return cut_off
+
+
+class StatelessProgress:
+    """Watches the rows that a move of a stateless topology waits for. They last moved at `moved_at`. Pure."""
+
+    def __init__(self, plan: Plan, now: float) -> None:
+        self.spouts = list_unrepeatable_spouts(plan)
+        self.timeout_s = float(Config(plan.config)["topology.message.timeout.secs"])
+        self.least: tuple[int, int] | None = None
+        self.reporters: set[int] = set()
+        self.moved_at = now
+
+    def update(self, heartbeats: Sequence[WorkerHeartbeat], now: float) -> None:
+        """Rows have moved if more have ended, or fewer tuples are in flight. Retries may go on forever."""
+        tasks = [task for heartbeat in heartbeats for task in heartbeat.tasks if task.component in self.spouts]
+        ended = sum([task.acked + task.dead_letters for task in tasks])
+        rows = -ended, sum([heartbeat.in_flight for heartbeat in heartbeats])
+        reporters = {heartbeat.incarnation for heartbeat in heartbeats if heartbeat.tasks}
+        if self.least is None or reporters != self.reporters:  # counts start over after a crash
+            self.least = rows
+            self.reporters = reporters
+        elif rows < self.least:
+            self.least = rows
+            self.moved_at = now

@@ -6,8 +6,8 @@ from contextlib import suppress
 
 import pytest
 
-from rainband import Bolt, LocalCluster, Spout, State, StatefulBolt, TopologyBuilder
-from rainband.errors import EmitRefused
+from rainband import Bolt, LocalCluster, ManualBolt, ReliableSpout, Spout, State, StatefulBolt, TopologyBuilder
+from rainband.errors import EmitRefused, Refused
 from rainband.sources import IterableSpout
 
 QUEUE = deque()
@@ -137,3 +137,74 @@ def test_a_deploy_finishes_the_rows_that_were_read_ahead(spout, bolt):
         cluster.submit(build(), replace=True, active=False)
         assert 0 < len(SEEN) == 20_000 - len(QUEUE) < 20_000
     assert SEEN == list(range(len(SEEN)))
+
+
+class Popping(ReliableSpout):
+    outputs = ("n",)
+    max_retries = 1000
+
+    def next_tuple(self):
+        if QUEUE:
+            n = QUEUE.popleft()
+            self.emit([n], message_id=n)
+
+
+class OnePerTick(ManualBolt):
+    """Fails the other rows of each tick, and all negative ones."""
+
+    is_ready = False
+
+    def execute(self, tup):
+        if self.is_ready and tup["n"] >= 0:
+            self.is_ready = False
+            SEEN.append(tup["n"])
+            self.ack(tup)
+        else:
+            self.fail(tup)
+
+    def tick(self):
+        self.is_ready = True
+
+
+def build_slow_job():
+    config = {"topology.message.timeout.secs": 5, "topology.tick.tuple.freq.secs": 1}
+    builder = TopologyBuilder("job", config=config)
+    spout = Popping()
+    spout.retry_delay_s = spout.retry_delay_max_s = 1.0
+    builder.set_spout("rows", spout)
+    builder.set_bolt("slow", OnePerTick()).shuffle_grouping("rows")
+    return builder.create_topology()
+
+
+MOVES = {
+    "deploy": lambda cluster, **wait: cluster.submit(build_slow_job(), replace=True, **wait),
+    "rescaling": lambda cluster, **wait: cluster.topology("job").rebalance(parallelism={"slow": 2}, **wait),
+    "rebalance": lambda cluster, **wait: cluster.topology("job").rebalance(workers=2, **wait),
+}
+
+
+@pytest.mark.parametrize("move", MOVES.values(), ids=MOVES)
+def test_a_stateless_move_waits_while_rows_move_and_is_refused_if_they_do_not(move):
+    QUEUE.extend(range(-1, 60))
+    with LocalCluster(virtual_clock=True) as cluster:
+        running = cluster.submit(build_slow_job())
+        running.wait_until(lambda now: not QUEUE, 30)
+        before = running.summary()
+        with pytest.raises(Refused, match=r"rows of rows have stopped moving.*--wait 0"):
+            move(cluster)
+        assert sorted(SEEN) == list(range(60))
+        after = running.summary()
+        assert (after.topology_id, after.status) == (before.topology_id, before.status)
+        QUEUE.append(60)
+        running.wait_until(lambda now: 60 in SEEN, 30)
+        move(cluster, wait_s=0)
+        assert running.summary().assignment.placements != before.assignment.placements or running.versions()[1:]
+
+
+def test_a_stateless_deploy_finishes_rows_that_take_longer_than_the_message_timeout():
+    QUEUE.extend(range(60))
+    with LocalCluster(virtual_clock=True) as cluster:
+        running = cluster.submit(build_slow_job())
+        running.wait_until(lambda now: not QUEUE, 30)
+        MOVES["deploy"](cluster)
+        assert (sorted(SEEN), len(running.versions())) == (list(range(60)), 2)

@@ -13,6 +13,7 @@ from types import SimpleNamespace
 import pytest
 
 from rainband.host import directories
+from rainband.host.overflow_folders import overflow_path
 from rainband.records.heartbeats import HeartbeatReply
 from rainband.records.placement import Assignment, TopologyStatus
 from rainband.supervisor.cleanup import LOGS_S, WARM_S, DirectoryCleanup, outdated
@@ -164,3 +165,17 @@ def test_old_logs_give_way_until_the_disk_has_room(disk, monkeypatch, size_mb, d
     monkeypatch.setattr(shutil, "disk_usage", measure_disk)
     upkeep_of(disk).clean({"shop-6-1"}, 1.0, WALL)
     assert [run for run in runs if run not in disk.logs_written()] == deleted
+
+
+def test_only_dropped_overflow_folders_are_deleted(disk):
+    folders = [("wc", 0), ("wc", 1), ("other", 0)]
+    for name, drops in folders:
+        overflow_path(disk.state, name, drops).mkdir(parents=True)
+        (overflow_path(disk.state, name, drops) / "late-1-00000001.jsonl").touch()
+    core = core_of(disk, assigned=())
+    cleanup = cleanup_of(disk, core)
+    cleanup.clean((), 0.0, WALL)
+    assert set(cleanup.overflow) == set(folders)
+    core.answered(HeartbeatReply(dropped_overflow=(("wc", 0),)), 0.0)
+    cleanup.clean((), 1.0, WALL)
+    assert sorted(os.listdir(disk.state / "overflow")) == ["other", "wc@1"]

@@ -28,6 +28,7 @@ saving      kill       KILLED      start_wait
 saving      elapsed    INACTIVE    nothing
 rebalancing kill       KILLED      start_wait
 rebalancing elapsed    REBALANCING place_again
+rebalancing cancel     INACTIVE    nothing
 moving      kill       KILLED      start_wait
 moving      elapsed    INACTIVE    nothing
 rescaling   kill       KILLED      start_wait
@@ -35,6 +36,7 @@ rescaling   elapsed    REBALANCING rescale
 rescaling   cancel     INACTIVE    nothing
 replacing   kill       KILLED      start_wait
 replacing   elapsed    KILLED      hand_over
+replacing   cancel     INACTIVE    nothing
 killing     kill       KILLED      start_wait
 killing     elapsed    KILLED      remove
 """
@@ -83,7 +85,7 @@ def test_refusals_say_why() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("successor", [None, NEXT])
 def test_every_history_ends_where_people_expect(successor) -> None:
-    """All event sequences of length 5: killed never comes back, and a wait returns to what was before it."""
+    """All event sequences of length 5: only a cancelled deploy undoes a kill, and a wait returns to what was."""
     for events in itertools.product(TopologyEvent, repeat=5):
         entry, killed = RUNNING.with_row(successor=successor), False
         for event in events:
@@ -101,5 +103,6 @@ def test_every_history_ends_where_people_expect(successor) -> None:
             entry = entry.with_row(pause_s=1.0 if is_copying else None)
             assert (entry.phase is Phase.RUNNING) == (action is TopologyAction.NOTHING and not is_copying)
             assert (entry.phase in (Phase.RUNNING, Phase.COPYING)) == (status is entry.row.resume)
-            killed = killed or event is TopologyEvent.KILL
+            is_cancelled_deploy = event is TopologyEvent.CANCEL and successor is not None
+            killed = (killed and not is_cancelled_deploy) or event is TopologyEvent.KILL
             assert (status is TopologyStatus.KILLED) == killed
