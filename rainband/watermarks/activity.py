@@ -11,10 +11,12 @@ from typing import Final
 
 from rainband.records.heartbeats import Activity
 
-CANNOT_ANSWER: Final = (Activity.OPENING, Activity.PAUSED, Activity.DOWN)
+CANNOT_ANSWER: Final = (Activity.OPENING, Activity.WAITING, Activity.PAUSED, Activity.DOWN)
 
 
-def decide_activity(*, has_ended: bool, is_opening: bool, is_paused: bool, is_down: bool, is_silent: bool) -> Activity:
+def decide_activity(
+    *, has_ended: bool, is_opening: bool, is_paused: bool, is_down: bool, is_silent: bool, is_waiting: bool = False
+) -> Activity:
     """Return what a spout task is doing. `is_down` means that it is in an outage that results have to wait for."""
     if has_ended:
         return Activity.ENDED
@@ -22,6 +24,8 @@ def decide_activity(*, has_ended: bool, is_opening: bool, is_paused: bool, is_do
         return Activity.DOWN
     if is_opening:
         return Activity.OPENING
+    if is_waiting:
+        return Activity.WAITING
     if is_paused:
         return Activity.PAUSED
     return Activity.QUIET if is_silent else Activity.BEHIND
