@@ -179,6 +179,9 @@ class ZooKeeperStore:
                 raise stale_epoch(epoch, newest)
             self._replace_known(steps)
 
+    def purge(self) -> None:
+        """ZooKeeper purges its own logs and snapshots."""
+
     def close(self) -> None:
         self._campaign.close()
         self._connection.close()

@@ -165,6 +165,23 @@ def test_tuples_are_shown_as_charts_which_say_that_they_are_a_sample(address: st
         browser.until_true(f"!!document.querySelector('{drawn}')")
 
 
+def test_a_key_is_looked_up_with_its_masks(address, browser, cluster):
+    builder = StreamBuilder("cards", {"topology.tap.mask": ["card"]})
+    payments = builder.source([{"customer": 17, "card": "4111-1111", "note": "<b>late</b>"}])
+    payments.key_by("customer").reduce(max, name="last").to("end", len)
+    running = cluster.submit(builder.create_topology())
+    running.wait_drained(120)
+    browser.open(f"{address}#/topology/cards/last")
+    browser.until_true("!!document.querySelector('.lookup input')")
+    for key, shown in ("18", "No attribute differs from its default for 18"), ("17", "<b>late</b>"):
+        browser.run(f"document.querySelector('.lookup input').value = '{key}'")
+        browser.run("document.querySelector('.lookup button').click()")
+        browser.until_text(shown)
+    assert "4111" not in browser.text()
+    browser.open(address)
+    running.kill(wait_s=0, drop_state=True)
+
+
 def test_an_order_is_confirmed_and_then_carried_out(address: str, browser: Browser) -> None:
     browser.open(f"{address}#/topology/shop/")
     for order, status in (("Deactivate", "inactive"), ("Activate", "active")):

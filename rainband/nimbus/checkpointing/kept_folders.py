@@ -9,7 +9,7 @@ gets a mark, so that a restore does not start it unasked. Its files come to Nimb
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import partial
@@ -80,6 +80,9 @@ class KeptFolders:
 
     def __contains__(self, topology_id: str) -> bool:
         return topology_id in self._folders
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._folders)
 
     def handlers(self) -> dict[type, Callable[..., Response]]:
         return {FetchState: self._fetch}

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Set
+from collections.abc import Callable, Collection, Iterable, Set
 
 from rainband.checkpoints.assignments import selected
 from rainband.cluster.blobs import Blobs, check_range, read_bundle
@@ -43,6 +43,7 @@ class BundleStore:
         self._cleaned_at = now
         self._unnamed = UnreferencedBundles(expiry_s)
         self._shares: list[tuple[str, Selection, bytes]] = []  # those that are being downloaded
+        self._state: dict[str, set[str]] = {}  # by topology name, the blobs that have had its state
 
     def has(self, digest: str) -> bool:
         return self._blobs.has(digest)
@@ -86,6 +87,16 @@ class BundleStore:
                     found.add(entry.plan.bundle)
         return tuple(sorted(found))
 
+    def note_state(self, name: str, digests: Iterable[str]) -> None:
+        """Remember that these blobs have state of the topology `name`, even if nothing refers to them later."""
+        self._state.setdefault(name, set()).update(digests)
+
+    def delete_state(self, name: str, named: Set[str]) -> None:
+        """Delete its blobs at once, except those in use. Other unused blobs may be uploads that await their submit."""
+        for digest in self._state.get(name, set()) - named:
+            self._blobs.delete(digest)
+            self._state[name].remove(digest)
+
     def deadline(self) -> float:
         """When the next `clean` is due."""
         return self._cleaned_at + min(CLEAN_S, self._expiry_s)
@@ -97,4 +108,6 @@ class BundleStore:
         self._cleaned_at = now
         for digest in self._unnamed.overdue(self._blobs.digests(), named, now):
             self._blobs.delete(digest)
+        there = self._blobs.digests()
+        self._state = {name: digests & there for name, digests in self._state.items() if not digests.isdisjoint(there)}
         self._blobs.expire(now - self._expiry_s)

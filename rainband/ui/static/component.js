@@ -21,6 +21,7 @@ export function component(page, now) {
     h("header", { key: name, class: "title", ref: (header) => header.scrollIntoView({ block: "nearest" }) }, h("h2", null, labelOf(now.labels, name)), h("span", { class: "facts" }, Object.hasOwn(now.labels, name) && `component ${name}, `, factsOf(one, page.plan?.components[name], delayStart(page.plan, name, now.labels))),
       page.spans(), h("a", { class: "button", href: `#/logs/${encodeURIComponent(page.name)}/${encodeURIComponent(name)}` }, "Logs"), h("a", { class: "button", href: page.link("") }, "Close")),
     page.actions.allowed && page.plan?.components[name]?.is_sink && held(page, name, now), siblings(page, now), factsOfState(one, now, page.link),
+    page.actions.allowed && page.plan?.components[name]?.key_parts && page.lookup.view(name, page.plan.components[name].key_parts),
     h("div", { class: "charts" },
       chart({ title: spout ? "Rows emitted" : "Tuples executed", ...period, unit: rate, lines: [{ name: "", kind: "first", of: of(spout ? "emitted" : "executed") }] }),
       chart({ title: spout ? latencyTitle(now) : "Execute latency", ...period, unit: latency, log: true, lines: [

@@ -11,6 +11,7 @@ import { byName, bytes, count, duration, latency, number, rate, share } from "./
 import { graph } from "./graph.js";
 import { lettersOf, sentences, verdictOf } from "./health.js";
 import { ask, poll, queuedIn, Stream } from "./live.js";
+import { Lookup } from "./lookup.js";
 import { Profile } from "./profile.js";
 import { checkpoints, timeAndState } from "./state.js";
 import { asSteps, SHARED, without, withPlannedEdges, withTables } from "./steps.js";
@@ -40,6 +41,7 @@ export class TopologyPage {
     this.zoom = new Zoom(draw);
     this.actions = new Actions(name, draw);
     this.tap = new Tap(this.stream.path, draw);
+    this.lookup = new Lookup(this.stream.path, draw);
     this.profile = new Profile(this.stream.path, draw);
     this.trace = new Trace(this.stream.path, draw);
     this.errors = [];

@@ -9,10 +9,10 @@ from kit.clusters import word_count
 from rainband import LocalCluster, Tumbling
 from rainband.checkpoints.mapping import savepoint_of_positions
 from rainband.cli import options
-from rainband.cli.commands.state import key_parts
 from rainband.cli.main import run
 from rainband.client.review import review_deploy
 from rainband.client.savepoints import UNCHANGED, Adjustments
+from rainband.client.states import name_key_parts
 from rainband.nimbus.deploys.admission import apply_reshape
 from rainband.nimbus.entries import Reshape
 from rainband.records.deploys import KeptVersion, Version
@@ -109,8 +109,8 @@ def test_internal_states_are_named_only_if_they_must_be_dropped_one_by_one():
 
 
 def test_only_a_window_is_asked_for_its_start():
-    assert key_parts(shop().plan.components["orders"]) == ["KEY"]
-    assert key_parts(shop(window=Tumbling(5)).plan.components["orders"]) == ["KEY", "WINDOW_START"]
+    assert name_key_parts(shop().plan.components["orders"]) == ["key"]
+    assert name_key_parts(shop(window=Tumbling(5)).plan.components["orders"]) == ["key", "window_start"]
 
 
 @pytest.fixture

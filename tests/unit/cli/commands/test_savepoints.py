@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from rainband import ReliableSpout, State, StatefulBolt, TopologyBuilder, Tumbling, Tuple, Window, WindowedBolt
-from rainband.cli.commands.state import key_parts
+from rainband.client.states import name_key_parts
 
 
 class Clicks(ReliableSpout):
@@ -35,7 +35,7 @@ class PerMinute(WindowedBolt):
 
 
 @pytest.mark.parametrize(
-    ("name", "parts"), [("all", []), ("count", ["USER", "PAGE"]), ("windows", ["PAGE", "WINDOW_START"])]
+    ("name", "parts"), [("all", []), ("count", ["user", "page"]), ("windows", ["page", "window_start"])]
 )
 def test_each_part_of_a_key_is_named(name: str, parts: list[str]) -> None:
     builder = TopologyBuilder("shop")
@@ -43,4 +43,4 @@ def test_each_part_of_a_key_is_named(name: str, parts: list[str]) -> None:
     builder.set_bolt("all", Count()).global_grouping("clicks")
     builder.set_bolt("count", Count()).fields_grouping("clicks", ["user", "page"])
     builder.set_bolt("windows", PerMinute()).fields_grouping("clicks", ["page"])
-    assert key_parts(builder.create_topology().plan.components[name]) == parts
+    assert name_key_parts(builder.create_topology().plan.components[name]) == parts
