@@ -93,7 +93,8 @@ def test_every_old_row_comes_first(upset):
     with restless(len(upset)), LocalCluster(virtual_clock=True) as cluster:
         job = cluster.submit(build_quotas())
         job.wait_until(lambda now: now.components["history"].emitted > 0, 30)
-        assert job.statistics().components["live"].emitted == 0
+        live = job.statistics().components["live"]
+        assert (live.emitted, live.lag) == (0, None)
         UPSETS[upset](cluster, job)
         job.wait_until(lambda now: now.components["live"].emitted > 0, 60)
         UPSETS[upset](cluster, job)
