@@ -9,7 +9,7 @@ gets a mark, so that a restore does not start it unasked. Its files come to Nimb
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import partial
@@ -98,6 +98,13 @@ class KeptFolders:
         if kept.shared is not None:
             self._folders[kept.version.topology_id] = Folder(kept.shared.url)
             self._look_at = -inf
+
+    def take_over(self, url: str, topology_ids: Iterable[str]) -> None:
+        """Delete the folders of these ended runs as soon as their versions are not kept. Raises StoreError."""
+        added = [topology_id for topology_id in topology_ids if topology_id not in self._folders]
+        self._topologies.store.write(self._topologies.epoch, [Put(PREFIX + run, url.encode()) for run in added])
+        self._folders |= {run: Folder(url, is_marked=True) for run in added}
+        self._look_at = -inf
 
     def due(self, now: float) -> list[FolderTask]:
         """Return the tasks to begin now."""

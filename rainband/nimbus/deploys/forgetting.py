@@ -74,7 +74,7 @@ class Forgetting:
                 f"To keep that, first run: rainband rollback {name}. To give it up: rainband kill {name} --drop-state",
             )
         self._note_state(name, record.earlier)
-        self._kills.forget(name)
+        self._kills.drop(name)
         self._topologies.store.purge()
 
     def _release_fallback(self, known: KnownTopology) -> bool:
@@ -98,6 +98,9 @@ class Forgetting:
             return
         self._note_state(entry.name, entry.row.earlier)
         self._bundles.note_state(entry.name, () if start is None else start.blobs)
+        if self._checkpoints.manifests.are_written(entry):
+            # Supervisors delete these folders too, but do not report when they are done.
+            self._folders.take_over(entry.state_url, [kept.version.topology_id for kept in entry.row.earlier])
         self._topologies.write(entry, forgotten)
         self._topologies.store.purge()
 
@@ -114,6 +117,8 @@ class Forgetting:
         for beat in registry.alive_heartbeats():
             runs = {*beat.known, *[run for run, _ in beat.folders]}
             places += [(f"the supervisor {beat.supervisor}", run) for run in sorted(runs)]
+            if any(owner == name for owner, _ in self._topologies.drops.select_dropped(beat.overflow)):
+                return f"the supervisor {beat.supervisor} still has its overflow files"
         for place, run in places:
             if name_of_run(run) == name and run != kept_run:
                 return f"{place} still has files of {run}"
