@@ -26,7 +26,11 @@ HELP = {
     "cassandra": TABLE,
     "clickhouse": TABLE,
     "delta": {**LAKE, "settings": "Storage options for `deltalake`.", "partition_by": "Column names."},
-    "http": {**WEB, "refusals": "The status codes that reject a row. Such rows are isolated and dead-lettered."},
+    "http": {
+        **WEB,
+        "refusals": "The status codes that reject a row. Such rows are isolated and dead-lettered.",
+        "accepts_207": "Count the status 207 as a success, although it may list failed rows.",
+    },
     "iceberg": {**LAKE, "settings": "Additional PyIceberg properties."},
     "kinesis": {
         "endpoint": "Overrides the default endpoint of the region.",

@@ -1,4 +1,8 @@
-"""A mock of the search API, and the tests that both it and the real servers must pass."""
+"""A mock of the search API, and the tests that both it and the real servers must pass.
+
+It follows Elasticsearch's reference: https://www.elastic.co/docs/api/doc/elasticsearch/operation/operation-bulk and
+https://www.elastic.co/docs/manage-data/data-store/data-streams/failure-store
+"""
 
 import json
 import ssl
@@ -9,7 +13,7 @@ from collections import Counter
 from datetime import UTC, datetime, timedelta, timezone
 from decimal import Decimal
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from urllib.parse import unquote
+from urllib.parse import parse_qs, unquote
 from uuid import uuid4
 
 import httpx
@@ -39,6 +43,7 @@ class MockIndex:
         self.aliases = (definition or {}).get("aliases", {})
         self.documents = {}
         self.versions = {}
+        self.has_failure_store = False
 
     def apply(self, action, target, body):
         name = target["_id"]
@@ -48,6 +53,8 @@ class MockIndex:
             return error(403, "cluster_block_exception", "index write (api)")
         for field, value in (body or {}).items():
             if self.properties.get(field, {}).get("type") == "integer" and isinstance(value, str):
+                if self.has_failure_store:
+                    return 201, {"failure_store": "used"}
                 return error(400, "mapper_parsing_exception", f"failed to parse field [{field}]")
         is_stale = version < current or (version == current and target["version_type"] == "external")
         if is_stale or (action == "create" and name in self.documents):
@@ -109,7 +116,8 @@ class MockSearch:
         name, operation, *rest = [*map(unquote, path.partition("?")[0].split("/")[1:]), "", ""]
         self.requests[operation or name] += 1
         if name == "_bulk":
-            return self.bulk(content) if len(content) <= REQUEST_BYTES_MAX else (413, "")
+            (shown,) = parse_qs(path.partition("?")[2])["filter_path"]
+            return self.bulk(content, shown.split(",")) if len(content) <= REQUEST_BYTES_MAX else (413, "")
         if name == "_search":
             return 200, {"hits": {"hits": []}, "_scroll_id": "end"}
         body = json.loads(content or "{}")
@@ -133,7 +141,7 @@ class MockSearch:
         hits = [{"_index": name, "_id": key, "_source": source} for key, source in index.documents.items()]
         return 200, {"count": len(hits), "hits": {"hits": hits}, "_scroll_id": "end"}
 
-    def bulk(self, content):
+    def bulk(self, content, shown):
         lines = map(json.loads, content.splitlines())
         items = []
         for line in lines:
@@ -145,6 +153,7 @@ class MockSearch:
             else:
                 name = [target["_index"], *self.behind(target["_index"])][-1]
                 status, result = self.indexes.setdefault(name, MockIndex()).apply(action, target, body)
+            result = {name: value for name, value in result.items() if f"items.*.{name}" in shown}
             items.append({action: {"status": status, **result}})
         return 200, {"items": items}
 

@@ -215,6 +215,18 @@ def test_other_statuses_can_be_refusals(receiver):
     assert receiver.rows() == notes(1, 2)
 
 
+@pytest.mark.parametrize(("accepts_207", "letters"), [(False, 3), (True, 0)])
+def test_a_multi_status_is_never_sent_again(receiver, accepts_207, letters):
+    """RFC 4918, section 11.1: only its body tells what has succeeded."""
+    receiver.answers = [(207, "")]
+    sink = HttpSink(receiver.url, accepts_207=accepts_207)
+    with LocalCluster(virtual_clock=True) as cluster:
+        running = cluster.submit(piped("multi", IterableSpout(notes(0, 3), of=Note), sink))
+        assert running.wait_drained(WAIT_S).dead_letters == letters
+        assert str(running.dead_letters()).count("207 Multi-Status: noted") >= letters
+    assert len(receiver.keys) == 1
+
+
 def test_nothing_is_sent_before_retry_after(receiver):
     receiver.answers = [(503, "3600")]
     with writing(HttpSink(receiver.url)) as write:

@@ -7,7 +7,7 @@ import pytest
 from kit.column_stores import latest, task, write
 from kit.connectors import QUICK, piped, serving, until
 from kit.logins import SECRET, Login, SinkProbe, check_login
-from kit.search import InSearch, MockSearch, SearchContract, error
+from kit.search import INTEGER, InSearch, MockIndex, MockSearch, SearchContract, error
 from kit.sinks import tuples
 from rainband import Batch, LocalCluster, TopologyBuilder, TopologyContext, UsageError
 from rainband.connections import search
@@ -43,6 +43,18 @@ class TestContract(SearchContract):
 def test_wrong_options_are_refused(index, options, message):
     with pytest.raises(UsageError, match=message):
         SearchSink(index, url="http://127.0.0.1", **options)
+
+
+@pytest.mark.parametrize("key", [[], ["id"]])
+def test_a_row_in_the_failure_store_is_a_dead_letter(server, key):
+    name = f"logs-{len(key)}"
+    server.indexes[name] = index = MockIndex(INTEGER)
+    index.has_failure_store = True
+    with task(SearchSink(name, url=server.url, key=key)) as sink:
+        refused = write(sink, "w-1", "id n", [(1, 1), (2, "two"), (3, 3)])
+    assert list(refused) == [1]
+    assert "failure store" in refused[1]
+    assert len(index.documents) == 2
 
 
 def test_a_row_cannot_choose_a_hidden_or_reserved_index(server):
