@@ -1,7 +1,8 @@
 """moto's Kinesis on loopback, corrected where it departs from Amazon's documentation, and with faults on demand.
 
 In moto, a split or merge moves the old records into the new shards, a closed shard still takes records and never ends,
-an iterator lasts for ever and even outlives its stream, and PutRecords never fails in part.
+an iterator lasts for ever and even outlives its stream, and PutRecords never fails in part. The corrections follow
+botocore's service model, botocore/data/kinesis/2013-12-02/service-2.json.
 """
 
 import json

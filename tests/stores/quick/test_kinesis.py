@@ -16,8 +16,12 @@ from kit.notes import Note, notes
 from kit.reading import check_divided_in_order, keeping, kept
 from kit.sinks import FAULTS_S, tuples
 from rainband import Batch, FailTuple, LocalCluster, TopologyContext, UsageError
+from rainband.connections import kinesis as connection
 from rainband.sinks import KinesisSink
+from rainband.sinks.kinesis import KEY_CHARACTERS, RECORD_KIB, REQUEST_RECORDS
 from rainband.sources import KinesisSpout
+from rainband.sources.contract import Impasse
+from rainband.sources.kinesis.reader import PAGES_RECORDS
 from rainband.testing import check_sink, check_source
 
 
@@ -92,6 +96,29 @@ def test_an_aggregate_with_a_key_of_another_shard_is_dropped(kinesis, keep_mispl
         assert sorted([number for number, _ in kept(running)]) == numbers
         if not keep_misplaced:
             assert "set keep_misplaced" in str(until(running.errors))
+
+
+def test_no_aggregate_is_dropped_once_the_stream_ignores_keys(kinesis, monkeypatch):
+    name = kinesis.create(2)
+    kinesis.stream(name).put_record("a", "", aggregate(notes(0, 2), ["b"]))
+    with reading(spout_of(kinesis, name), secrets=SECRETS) as reader:
+        summary = reader.source.stream.describe() | {"RecordDistributionStrategy": "AUTO"}
+        monkeypatch.setattr(connection.KinesisStream, "describe", lambda stream: summary)
+        reader.source.context.now = count(datetime.now(UTC).timestamp(), 5).__next__
+        with pytest.raises(Impasse, match="ignores partition keys"):
+            reader.read()
+    with reading(spout_of(kinesis, name, keep_misplaced=True), reader.reader.position, SECRETS) as reader:
+        assert reader.take(2) == notes(0, 2)
+
+
+def test_limits_and_codes_are_those_of_the_service_model(kinesis):
+    shape = kinesis.client.meta.service_model.shape_for
+    assert shape("PutRecordsRequestEntryList").metadata["max"] == REQUEST_RECORDS
+    assert shape("PartitionKey").metadata["max"] == KEY_CHARACTERS
+    assert shape("MaxRecordSizeInKiB").metadata["min"] == RECORD_KIB
+    assert shape("GetRecordsInputLimit").metadata["max"] == PAGES_RECORDS
+    assert "AUTO" in shape("StreamDescriptionSummary").members["RecordDistributionStrategy"].enum
+    assert connection.PASSING - {""} <= {error.name for error in kinesis.client.meta.service_model.error_shapes}
 
 
 def test_the_source_conforms_also_inside_aggregated_records(kinesis):
