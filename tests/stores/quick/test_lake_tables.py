@@ -14,6 +14,7 @@ import pytest
 from deltalake import CommitProperties, Transaction, write_deltalake
 from msgspec import UNSET
 from pyarrow import parquet
+from pyiceberg.catalog.sql import SqlCatalog
 from pyiceberg.types import LongType
 
 from kit.connectors import QUICK, until
@@ -40,6 +41,21 @@ def lake(request, tmp_path):
 def bucket(tmp_path_factory):
     with serving_bucket(tmp_path_factory.mktemp("moto")) as served:
         yield served
+
+
+def test_iceberg_creates_its_table_without_staging(tmp_path, monkeypatch):
+    """Glue's REST catalog refuses stage-create: https://docs.aws.amazon.com/glue/latest/dg/iceberg-rest-apis.html"""
+    lake = Iceberg(tmp_path)
+    stage = SqlCatalog.create_table_transaction
+
+    def refuse(catalog, *arguments, **options):
+        assert type(catalog) is not SqlCatalog, "Stage create is not supported"
+        return stage(catalog, *arguments, **options)
+
+    monkeypatch.setattr(SqlCatalog, "create_table_transaction", refuse)
+    run_bolt(lake.sink(partition_by=["day(at)", "item"]), [{"item": "tea", "at": NOON}])
+    assert [field.name for field in lake.table().spec().fields] == ["at_day", "item"]
+    assert lake.table().scan().to_arrow().num_rows == 1
 
 
 def before_the_next_commit(lake, monkeypatch, meanwhile):
