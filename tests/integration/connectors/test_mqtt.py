@@ -14,8 +14,10 @@ from kit.failover import RoundTripProbe, check_failover
 from kit.items import EVENTS, check_items
 from kit.logins import SECRET, Login, SinkProbe, SpoutProbe, check_login
 from kit.notes import Note, notes
+from kit.reading import keeping, kept
 from kit.relay import Relay
 from kit.sinks import FAULTS_S, writing
+from rainband import LocalCluster
 from rainband.connections import freshness
 from rainband.formats import Json, Raw
 from rainband.sinks import MqttSink
@@ -175,6 +177,26 @@ def test_a_shared_filter_takes_nothing_from_one_of_the_spout_alone(server, filte
 def test_a_lost_session_is_reported(server):
     with reading(MqttSpout("lost", url=server.url, of=Note), position=5) as session:
         assert "has lost the session rainband-reading-rows" in str(session.errors[0])
+
+
+@pytest.mark.parametrize("is_renamed", [False, True])
+def test_a_session_that_is_lost_between_two_runs_is_reported(server, tmp_path, is_renamed):
+    name = uuid4().hex
+
+    def run(client_id, number):
+        spout = MqttSpout(name, url=server.url, of=Note, client_id=client_id)
+        with writing(MqttSink(name, url=server.url, retain=True)) as write:
+            write("id text", notes(number, number + 1))
+        with LocalCluster(state=tmp_path / "state") as cluster:
+            running = cluster.submit(keeping(spout, holds_at_gaps=True))
+            until(lambda: notes(number, number + 1)[0] in kept(running), running.errors)
+            running.wait_until(lambda now: now.acked, 60)
+            return str(running.errors())
+
+    assert "lost the session" not in run(name, 0)
+    with writing(MqttSink("other", url=server.url, client_id=name)) as write:  # a clean start ends the session
+        write("id text", notes(0, 1))
+    assert ("lost the session" in run(name + "-new" * is_renamed, 1)) is not is_renamed
 
 
 def test_mistakes(server):
