@@ -1,4 +1,8 @@
-"""The tests that S3, Azure Blob Storage and Google Cloud Storage must all pass, behind a proxy that fails."""
+"""The tests that S3, Azure Blob Storage and Google Cloud Storage must all pass, behind a proxy that fails.
+
+Versions follow https://docs.aws.amazon.com/AmazonS3/latest/userguide/conditional-reads.html,
+https://learn.microsoft.com/rest/api/storageservices/get-blob and https://cloud.google.com/storage/docs/metadata.
+"""
 
 import gzip
 import json
@@ -26,6 +30,7 @@ from kit.reading import read
 from rainband.cli.main import run
 from rainband.cluster.savepoint_folder import SavepointFolder
 from rainband.sources import FileSpout
+from rainband.sources.contract import Impasse
 from rainband.sources.files import downloads
 from rainband.sources.files.finding import RemoteFiles
 from rainband.supervisor import processes
@@ -217,3 +222,43 @@ class BucketContract:
         # The mock of Cloud Storage leaves this header out.
         store.proxy.add_headers = lambda request: {"content-encoding": "gzip"} if "alt=media" in request else {}
         assert read(FileSpout(url)) == ([(number,) for number in numbers], [])
+
+    def test_all_ranges_are_of_one_version(self, store, url, monkeypatch):
+        monkeypatch.setattr(downloads, "BLOCK_BYTES", 4096)
+        store.files.pipe_file(f"{url}/a.txt", b"a" * 20_000)
+        generation = store.files.info(f"{url}/a.txt").get("generation")
+        files = RemoteFiles([url], {})
+        with files.open(*files.matching()) as file:
+            assert file.read(1) == b"a"
+            store.files.pipe_file(f"{url}/a.txt", b"b" * 20_000)
+            # The mock of Cloud Storage ignores the generation.
+            store.proxy.refuse = lambda request: 404 if f"generation={generation}" in request else 0
+            with pytest.raises(OSError, match=r"was replaced|no longer exists"):
+                file.read()
+
+    @pytest.mark.parametrize("is_appended", [True, False])
+    def test_a_new_version_is_continued_only_if_it_has_all_that_was_read(self, store, url, is_appended):
+        numbers = list(range(10_000, 40_000))
+        store.files.pipe_file(f"{url}/a.jsonl", encode_rows(numbers))
+        spout = FileSpout(url, outputs=["n"])
+        with reading(spout) as first:
+            first.take(10_000)
+        if not is_appended:
+            numbers[5000] += 1  # far from the head and from the position
+        store.files.pipe_file(f"{url}/a.jsonl", encode_rows([*numbers, 0]))
+        with reading(spout, first.reader.position) as second:
+            if is_appended:
+                assert second.take(20_001) == [(number,) for number in [*numbers[10_000:], 0]]
+            else:
+                with pytest.raises(Impasse, match="written anew"):
+                    second.read()
+
+    def test_state_does_not_add_up_two_versions(self, store, url):
+        store.files.pipe_file(f"{url}/a.jsonl", encode_rows(range(100)))
+        spout = FileSpout(url, outputs=["n"])
+        with reading(spout) as first:
+            first.take(10)
+        store.files.pipe_file(f"{url}/a.jsonl", encode_rows(range(100, 200)))
+        with reading(spout, first.reader.position) as second:
+            assert second.read() == []
+            assert [gap.holds for gap in second.errors] == [True]

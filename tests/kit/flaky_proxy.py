@@ -10,7 +10,7 @@ from random import Random
 from urllib.parse import unquote
 
 HOP_HEADERS = ("connection", "expect", "transfer-encoding")
-CODES = {403: "AccessDenied", 503: "SlowDown"}
+CODES = {403: "AccessDenied", 404: "NoSuchKey", 503: "SlowDown"}
 
 
 class FlakyProxy(ThreadingHTTPServer):
