@@ -1,10 +1,15 @@
-"""Stands in for a schema registry: the part of its REST API that confluent-kafka's client uses."""
+"""Stands in for a schema registry: the part of its REST API that confluent-kafka's client uses.
+
+It follows https://docs.confluent.io/platform/current/schema-registry/develop/api.html. Each context numbers its own
+schemas, and a lookup by id leaves the default context only for a `subject` that has this id in another.
+"""
 
 import json
 import ssl
 import threading
 from base64 import b64encode
 from http.server import BaseHTTPRequestHandler, HTTPServer
+from urllib.parse import parse_qs
 
 
 class Registry(HTTPServer):
@@ -33,7 +38,12 @@ class Registry(HTTPServer):
             case ["subjects", subject, *_]:
                 found = [each for each in self.schemas if each["subject"] == subject]
             case ["schemas", "ids", number]:
-                found = [each for each in self.schemas if each["id"] == int(number)]
+                subjects = parse_qs(path.partition("?")[2]).get("subject", ())
+                with_id = [each for each in self.schemas if each["id"] == int(number)]
+                found = [each for each in with_id if "context" not in each]
+                found += [each for each in with_id if each["subject"] in subjects]
+            case ["schemas", "guids", guid]:
+                found = [each for each in self.schemas if each.get("guid") == guid]
             case _:
                 found = []
         return (200, found[-1]) if found else (404, {"error_code": 40403 if "ids" in path else 40401, "message": "no"})

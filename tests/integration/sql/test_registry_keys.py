@@ -24,7 +24,7 @@ from rainband import LocalCluster, RetryLater, complete_topology
 from rainband.formats import Avro
 from rainband.formats.registered import registered_parser, without_blocking
 from rainband.sources import KafkaSpout
-from rainband.sources.deletions import Tombstone
+from rainband.sources.deletions import Tombstone, TopicKey
 from rainband.streams import StreamBuilder
 
 ONE = UUID(int=1)
@@ -54,8 +54,8 @@ def query(broker, messages, columns, options, select="SELECT * FROM a"):
     """Run a bounded query over a new topic with these keys and values. Returns its final rows and dead letters."""
     broker.create_topic(topic := uuid4().hex, 1)
     producer = Producer({"bootstrap.servers": broker.servers})
-    for key, value in messages:
-        producer.produce(topic, value, key)
+    for key, value, *headers in messages:
+        producer.produce(topic, value, key, headers=headers)
     assert producer.flush(WAIT_S) == 0
     table = f"CREATE TABLE a ({columns}) WITH (connector = 'kafka', topic = '{topic}', servers = '{broker.servers}'"
     WRITTEN.clear()
@@ -81,6 +81,19 @@ def test_tombstones_delete_by_keys_of_each_kind(broker, registry):
     )
     assert rows == [(6, "free"), (7, "free")]
     assert ["cannot be decoded" in letter.error for letter in dead] == [True, True]
+
+
+def test_debezium_events_and_keys_with_their_ids_in_headers(broker, registry):
+    def in_header(part, schema, value):
+        data = avro(registry, schema, value)
+        registry.schemas[-1]["guid"] = str(guid := uuid4())
+        return data[5:], (f"__{part}_schema_id", b"\1" + guid.bytes)
+
+    envelope = record("Envelope", after=record("Value", id="long"), op="string")
+    messages = [(None, *in_header("value", envelope, {"after": {"id": number}, "op": "c"})) for number in (1, 2)]
+    key, header = in_header("key", record("Key", id="long"), {"id": 1})
+    options = f"format = 'debezium', registry = '{registry.url}'"
+    assert query(broker, [*messages, (key, None, header)], "id BIGINT PRIMARY KEY", options) == ([(2,)], [])
 
 
 def test_debezium_events_in_avro(broker, registry):
@@ -138,6 +151,17 @@ def test_a_lookup_table_loses_the_keys_of_tombstones(registry):
     assert lookups(registry, rows, ["id"]) == (["kept"], 1)
     pair = avro(registry, record("Key", id="long", shop="long"), {"id": 1, "shop": 2})
     assert lookups(registry, [(1, 2), (2, 1), gone(pair)], ["shop", "id"]) == ([(1, 2)], 0)
+
+
+def test_a_lookup_table_finds_the_schema_of_a_key_by_its_topic_and_headers(registry):
+    guid = uuid4()
+    registry.schemas.append({"id": 1, "subject": "other-key", "schema": '"string"'})
+    registry.schemas.append(
+        {"id": 1, "guid": str(guid), "subject": "customers-key", "context": ".a", "schema": '"long"'}
+    )
+    in_header = TopicKey(b"\4", "customers", (("__key_schema_id", b"\1" + guid.bytes),))
+    rows = [(1, 1), (2, 1), (3, 1), gone(b"\0\0\0\0\1\2"), gone(in_header)]
+    assert lookups(registry, rows, ["id"]) == ([3], 0)
 
 
 def test_a_tombstone_waits_for_the_registry_and_keeps_its_place(registry):

@@ -1,14 +1,12 @@
 """A Protobuf source with a registry reads only its own type."""
 
 from base64 import b64encode
-from concurrent.futures import wait
 
 import pytest
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 
 from kit.registry import Registry
 from rainband.formats import Decoder, Fields, Protobuf
-from rainband.formats.protobuf_types import RETRY_S, TypeCheck
 
 ORDER = ["order", "cents"]
 BODY = b"\x08\x01\x10\x02"  # the fields 1 and 2
@@ -68,23 +66,15 @@ def test_a_type_may_change_its_fields_or_its_name(registry, types, caplog):
     assert caplog.text.count("shop.Placed are read as shop.Ordered") == ("Placed" in types)
 
 
-def test_messages_pass_unchecked_until_the_registry_answers(registry, caplog):
+def test_messages_pass_unchecked_if_the_registry_serves_only_source_text(registry, caplog):
     message = message_of_last_type(registry, Login=["user", "time"])
-    times = [0]
-    types = TypeCheck(format_of(registry), None, now=lambda: times[-1])
-    registry.is_down = True
-    assert types.check(message) == types.check(message) == message
+    registry.schemas[-1]["schema"] = 'syntax = "proto3";'
+    assert Decoder(Fields(ORDER), format_of(registry)).decode([message] * 2) == [(1, 2)] * 2
     assert caplog.text.count("without a check of their type") == 1
-    registry.is_down = False
-    times.append(RETRY_S)
-    types.check(message)
-    wait([lookup for lookup, _ in types.lookups.values()])
-    with pytest.raises(ValueError, match=r"shop\.Login"):
-        types.check(message)
 
 
 def test_an_id_that_the_registry_lacks_does_not_end_the_checks(registry):
     other = message_of_last_type(registry, Login=["user", "time"])
     unknown, rejected = Decoder(Fields(ORDER), format_of(registry)).decode([b"\0\0\0\1\0\0" + BODY, other])
-    assert unknown == (1, 2)
+    assert isinstance(unknown, ValueError)
     assert isinstance(rejected, ValueError)
