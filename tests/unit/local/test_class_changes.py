@@ -142,7 +142,11 @@ class Version(NamedTuple):
         names = random.sample("abc", random.randint(1, 2))
         defaults = {name: random.randrange(9) for name in names}
         gone = sorted(self.defaults.keys() - names)
-        return Version(defaults, (gone[0], names[0]) if gone and can_convert and random.random() < 0.5 else ())
+        if gone and can_convert and random.random() < 0.5:
+            return Version(defaults, (gone[0], names[0]))
+        if gone and defaults.keys() - self.defaults.keys():  # that would be refused as a renamed field
+            return Version(self.defaults | defaults)
+        return Version(defaults)
 
 
 @pytest.mark.slow

@@ -32,7 +32,7 @@ def crossed(values, has_two_sources=False):
     builder = StreamBuilder("wrapped", {"topology.workers": 2})
     first, *others = [builder.source(IterableSpout(rows, outputs=FIELDS, event_time="at"), name=name) for name in names]
     keyed = (first.merge(*others) if others else first).filter(bool).key_by("user")
-    keyed.map_with_state(remember, [], name="seen", parallelism=2)
+    keyed.map_with_state(remember, [], name="seen", parallelism=2, ordered=not has_two_sources)
     with LocalCluster(virtual_clock=True) as cluster:
         running = cluster.submit(builder.create_topology())
         running.wait_drained(60)
