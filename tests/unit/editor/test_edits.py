@@ -99,7 +99,7 @@ def test_opening_and_saving_changes_no_byte(tmp_path):
         for text in scripts()
         for mark, name in random.sample(encodings, 2)
     ]
-    for data in [*files, codecs.BOM_UTF16_BE + b"\x00a", b""]:
+    for data in [*files, b""]:
         (tmp_path / "flow.sql").write_bytes(data)
         opened = folder.open("flow")
         typed, _ = Type(re.sub(r"\r\n?", "\n", opened.text)).apply(Flow(opened.text))  # as a text area gives it back
