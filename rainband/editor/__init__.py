@@ -5,13 +5,15 @@ and `edits` turns each action of the page into a new text. `connector_forms` der
 classes, with the values that `option_values` offers. None of these runs anything. `previews` runs the steps on
 samples, in the process that `process` keeps warm. `deploys` calls `rainband submit`, `folder` has all access to files,
 and `routes` connects them to `ui`. `databases` asks for the types and the key of a table, and `keys` follows a key
-through the steps. `running` compares a text with the one on the cluster.
+through the steps. `running` compares a text with the one on the cluster, and `topology_names` says which topology that
+is. `mistakes` explains the error of a step in the terms of its form.
 
 Invariants: an edit changes no byte outside the statements that it concerns. The server never imports a flow's modules.
 
 The page sends the text with each action, and gets back a new text and its steps; undo is a list of texts. A statement
 fits a form only if writing the form's values gives the same tokens, so a form cannot lose a part of a query. An edit
 compares the old and the new tokens, and keeps the bytes of those that stay, and all comments (`lexing.py`).
+What was typed and is not in the text yet belongs to `static/inputs.js`, until it is applied or the user discards it.
 
 A preview uses the planner and the bolts of `sql`, but plans each step alone, over the rows of its inputs
 (`sampled.py`). So a bad row belongs to one step, and a change reruns only the steps below it. Samples end, which allows

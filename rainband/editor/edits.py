@@ -30,6 +30,12 @@ REST_OF_LINE = re.compile(r"[ \t]*(?:--[^\r\n]*)?(?=[\r\n]|\Z)")
 NAME_CHARACTERS_MAX = 100
 
 
+class FieldRefused(UsageError):
+    """A value of a form cannot be written as SQL. `subcode` is the name of its field."""
+
+    code = "field_refused"
+
+
 class Edit(msgspec.Struct, frozen=True, forbid_unknown_fields=True, tag_field="do", tag=str.lower):
     """One action of the user."""
 
@@ -60,9 +66,33 @@ class Fill(Edit, frozen=True):
 
     def apply(self, flow: Flow) -> tuple[str, str]:
         step = _step(flow, self.step)
-        kind, before = step.form
         for name, value in self.values.items():
             _check_shape(step, name, value)
+        try:
+            return self._write(flow, step), step.name
+        except UsageError as error:
+            refusal = FieldRefused(error.message, error.fix)
+            refusal.subcode = self._find_refused(flow, step, error.message)
+            raise refusal from None
+
+    def _find_refused(self, flow: Flow, step: Step, message: str) -> str:
+        """The field without which the values are not refused with this message.
+
+        A field comes after the one that calls for it, as a window's step does after its type, so the last one counts.
+        """
+        order = [field.name for field in KINDS[step.form[0]].form.fields] if step.is_view else list(self.values)
+        for name in sorted(self.values, key=order.index, reverse=True):
+            others = {other: value for other, value in self.values.items() if other != name}
+            try:
+                Fill(self.step, others)._write(flow, step)
+            except UsageError as error:
+                if error.message == message:
+                    continue
+            return name
+        return ""
+
+    def _write(self, flow: Flow, step: Step) -> str:
+        kind, before = step.form
         values, splices = {**before, **self.values}, []
         if kind == "sql":
             splices.append(_typed(flow, step.first, step.first.query, KINDS[kind].write(values)))
@@ -76,7 +106,7 @@ class Fill(Edit, frozen=True):
             splices.append(_rewritten(flow, step.statements[1].query, f"SELECT * FROM {name_of(values['input'])}"))
         elif kind in ("source", "sink") and "query" in self.values:
             splices.append(_typed(flow, step.statements[1], step.statements[1].query, KINDS["sql"].write(values)))
-        return _in_order(_spliced(flow, splices), step.name), step.name
+        return _in_order(_spliced(flow, splices), step.name)
 
 
 class Add(Edit, frozen=True):

@@ -12,7 +12,7 @@ from sqlglot import exp
 from rainband.editor.connector_forms import connector_forms
 from rainband.editor.fields import Values
 from rainband.editor.lexing import NEWLINE, Token, Tokens, match, outermost, source_of, tokens_of
-from rainband.editor.spelling import name_in
+from rainband.editor.spelling import MISSING, name_in
 from rainband.editor.step_forms import read_view
 from rainband.editor.table_forms import options_in, read_table
 from rainband.sql.planning.windows import FORMS
@@ -89,6 +89,9 @@ class Step:
     def form(self) -> tuple[str, Values]:
         """Its kind and its values. A table that fits no form has the value `definition`."""
         if self.is_view:
+            names = [token for token in references(self.first) if token.text != MISSING]
+            if len(names) > len(self.first.reads):  # a form offers only steps that exist, so it would hide the typo
+                return "sql", {"query": source_of(self.first.query)}
             return read_view(self.first.query, self.functions)
         side = "sink" if self.is_sink else "source"
         values = read_table(self.first.definition, side) or {"definition": source_of(self.first.definition)}
@@ -141,6 +144,11 @@ class Flow:
         """The line and the column, from 1."""
         lines = NEWLINE.split(self.text[:offset])
         return len(lines), len(lines[-1]) + 1
+
+    def offset(self, line: int, column: int) -> int:
+        """The reverse of `place`."""
+        starts = [0, *[found.end() for found in NEWLINE.finditer(self.text)]]
+        return starts[min(line, len(starts)) - 1] + column - 1
 
     def called_by(self, statement: Statement) -> list[Statement]:
         """The declarations of the Python functions that it calls."""

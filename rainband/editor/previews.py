@@ -17,6 +17,7 @@ from rainband.editor.connector_forms import OPTION, missing_option
 from rainband.editor.flow import Flow, Statement, Step, upstream
 from rainband.editor.joins import Comparisons
 from rainband.editor.lexing import NEWLINE, source_of
+from rainband.editor.mistakes import Inputs, Mistake, explain_failure, find_blank, find_silent_mistake
 from rainband.editor.records import PreviewOrder, StepError, StepPreview
 from rainband.editor.sample_script import Memory, SampleScript, key_of
 from rainband.editor.sampled import Result, run
@@ -47,7 +48,15 @@ Progress = tuple[str, StepPreview | None]
 """A step, first without its preview when it begins. The name "" stands for a statement that is no step."""
 
 
-class Unfinished(QueryRefused):
+class InForm(QueryRefused):
+    """A mistake that is already in the terms of the step's form."""
+
+    def __init__(self, mistake: Mistake) -> None:
+        super().__init__(mistake.message, mistake.fix)
+        self.field = mistake.field
+
+
+class Unfinished(InForm):
     """A form lacks something, as that of a new step usually does."""
 
 
@@ -80,7 +89,8 @@ class Trial:
                     self.script.execute(self._parsed(statement))
                 except Exception as error:
                     self.failed[statement] = self._error(error, statement)
-                    yield "", StepPreview(error=self.failed[statement])
+                    if not callers:  # which show the error themselves
+                        yield "", StepPreview(error=self.failed[statement])
             elif not self._is_stuck(step):
                 yield step.name, None
                 self.previews[step] = self._preview(statement, step)
@@ -96,14 +106,15 @@ class Trial:
                 return StepPreview(waits_for=self.previews[source].waits_for or source.name)
         for function in self.flow.called_by(statement):
             if function in self.failed:
-                return StepPreview(error=self.failed[function])
+                field = "module" if step.form[0] == "python" else ""
+                return StepPreview(error=msgspec.structs.replace(self.failed[function], field=field))
         inputs = [self.keys[source] for _, source in statement.reads]
         self.keys[step] = key_of(
             self.keys.get(step), source_of(statement.tokens), inputs, self.functions, self.by_majority,
             self.pasted.get(step.name.lower()), step.is_sink, self.order.parameters,
         )  # fmt: skip
         try:
-            self._check_filled(statement, step)
+            self._check_form(statement, step)
             self._run(statement, step)
             key = key_of(self.keys[step], self.order.rows_max, self.order.as_text)
             found = self.memory.recall(key, lambda: shown(self.results.get(step, []), self.order))
@@ -113,10 +124,33 @@ class Trial:
             found = StepPreview() if declared is None else shown([], self.order, declared.columns)
             marks = {"needs_rows": needs_rows, "is_unfinished": isinstance(error, Unfinished)}
             return msgspec.structs.replace(found, error=self._error(error, statement), **marks, **self._guess(step))
+        if rejection := self._find_rejection(statement, step):
+            return msgspec.structs.replace(found, error=rejection, **self._guess(step))
         about_key = self._about_key(step)
         about_sample = "" if about_key else next((one.note for one in self.results.get(step, []) if one.note), "")
         note = about_key or about_sample
         return msgspec.structs.replace(found, note=note, note_is_about_sample=bool(about_sample), **self._guess(step))
+
+    def _find_rejection(self, statement: Statement, step: Step) -> StepError | None:
+        """The error of a step that sets every sample row aside. Deployed, it would only make dead letters."""
+        results = self.results.get(step)
+        if not results or not results[-1].bad:
+            return None
+        bad = results[-1].bad
+        if statement.reads:
+            rejects_all = 0 < self.previews[statement.reads[0][1]].count <= len(bad)
+        else:
+            rejects_all = not len(results[-1].table.sample)
+        if not rejects_all:
+            return None
+        fix = "Correct the step. If the sample is not typical, paste other rows at the source"
+        offset = statement.start
+        mistake = explain_failure(step, self._inputs_of(step), offset, bad[0].reason, fix)
+        message = f"this step rejects every sample row: {mistake.message}"
+        return StepError(message, *self.flow.place(offset), mistake.fix, "rejects_all_rows", mistake.field)
+
+    def _inputs_of(self, step: Step) -> Inputs:
+        return {source.name.lower(): self.previews[source].paths for source in step.inputs if source in self.previews}
 
     def _guess(self, step: Step) -> dict[str, object]:
         return {"is_guessed": step.name.lower() in self.guessed, "key": self.guessed.get(step.name.lower(), ())}
@@ -135,14 +169,16 @@ class Trial:
             )
         return ""
 
-    def _check_filled(self, statement: Statement, step: Step) -> None:
+    def _check_form(self, statement: Statement, step: Step) -> None:
         if missing := next((token for token in statement.tokens if token.text == MISSING), None):
-            what = "an input, a column or a value of this step has not been chosen yet"
-            raise Unfinished(Located.of(self.flow.place(missing.start), what), "Choose it in the step's form")
+            blank = find_blank(step)
+            raise Unfinished(blank._replace(message=Located.of(self.flow.place(missing.start), blank.message)))
         field = missing_option(step.connector, "sink" if step.is_sink else "source", step.options)
         if field and step.name.lower() not in self.pasted:
             problem = f"the option {field.name.removeprefix(OPTION)} is missing"
-            raise Unfinished(problem, f"Fill in {field.label} in the step's form")
+            raise Unfinished(Mistake(field.name, problem, f"Fill in {field.label} in the step's form"))
+        if mistake := find_silent_mistake(step, self._inputs_of(step)):
+            raise InForm(mistake)
 
     def _run(self, statement: Statement, step: Step) -> None:
         script, name = self.script, statement.name.value if statement.name else step.name
@@ -248,14 +284,20 @@ class Trial:
         called = [
             one for one in self.script.functions if re.match(rf'Macro "?{re.escape(one.name)}"?\(\) does not', message)
         ]
+        field = error.field if isinstance(error, InForm) else ""
         for function in called[-1:]:
+            field = "arguments"
             message = f"the arguments do not match the function {function.name}{inspect.signature(function.call)}"
             fix = "Choose one column for each of its parameters, or change the function"
         is_append_only = isinstance(error, AppendOnlySink)
         sink = usable_connector(statement.step.connector) if statement.step and is_append_only else None
         if sink and sink.takes_deletions:
+            field = "key"
             fix = "Choose its key in the form. For a total that has only one row, any column will do"
-        return StepError(message, *place, fix, reason)
+        step = self._step_at(*place)
+        if step and not field and reason not in IN_FORMS:
+            field, message, fix = explain_failure(step, self._inputs_of(step), self.flow.offset(*place), message, fix)
+        return StepError(message, *place, fix, reason, field)
 
 
 class Previewer:

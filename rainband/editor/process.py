@@ -79,7 +79,7 @@ class PreviewProcess:
                     self._start()
                 flow = Flow(order.text)
                 place = flow.place(flow.steps[name].first.start) if name in flow.steps else (1, 1)
-                error = StepError(stopped.message, *place, stopped.fix)
+                error = StepError(stopped.message, *place, stopped.fix, "preview_stopped")
                 steps = {other: steps.get(other, StepPreview(waits_for=name)) for other in flow.steps}
                 steps |= {name: StepPreview(error=error)} if name else {}
                 errors += [error] * (not name)

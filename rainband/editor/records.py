@@ -92,7 +92,7 @@ class Difference(Record, frozen=True):
     """A step or a module that is not as it runs. The `name` "" stands for the statements that belong to no step.
 
     The `lines` that only the running version has begin with "-", and those that it lacks with "+". `note` says
-    why a deploy of this change may fail.
+    why a deploy of this change may fail, or may not do what the user expects.
     """
 
     name: str
@@ -117,9 +117,10 @@ class RunningFlow(Record, frozen=True):
     """The last of the `versions` runs, with these `steps` and this `text`. Without versions, the flow does not run.
 
     The text is null if a topology of the same name runs that was not made from SQL. It `has_started_over` if a deploy
-    has dropped all its state.
+    has dropped all its state. `topology` is the name under which the flow runs, or would run.
     """
 
+    topology: str
     versions: tuple[Version, ...] = ()
     steps: tuple[OutlineStep, ...] = ()
     text: str | None = None
@@ -178,24 +179,27 @@ class DrawnStep(Record, frozen=True):
 class DrawnFlow(Record, frozen=True):
     """The text after an edit, its steps, and the name of the step that the edit has `chosen`.
 
-    The flow runs as the `topology` of that name, and needs a value for each of its `parameters`.
+    The flow needs a value for each of its `parameters`.
     """
 
     text: str
     steps: tuple[DrawnStep, ...]
     chosen: str
-    topology: str
     parameters: tuple[str, ...] = ()
 
 
 class StepError(Record, frozen=True):
-    """A mistake at a `line` and a `column` of the text, both from 1. `reason` is a code for programs, or empty."""
+    """A mistake at a `line` and a `column` of the text, both from 1. `reason` is a code for programs, or empty.
+
+    `field` is the one of the step's form that has the mistake, if that is known.
+    """
 
     message: str
     line: int
     column: int
     fix: str = ""
     reason: str = ""
+    field: str = ""
 
 
 class RowSetAside(Record, frozen=True):

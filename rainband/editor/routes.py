@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import partial
 from hashlib import sha256
 from pathlib import Path
@@ -37,6 +38,8 @@ from rainband.editor.records import (
 from rainband.editor.running import RunningFlows
 from rainband.editor.step_forms import KINDS
 from rainband.editor.table_forms import about_table
+from rainband.editor.topology_names import ReadScript, make_unique_name
+from rainband.errors import ClusterUnavailable
 from rainband.sql.topology import component_name
 from rainband.ui.access import Role
 from rainband.ui.app import Extension
@@ -76,26 +79,41 @@ class Editor:
         """What it adds to the page and the API."""
         # fmt: off
         return Extension(Path(__file__).with_name("static"), (
-            _route("list", "The flows in the folder, and the forms of steps", Nothing, ListedFlows, self.list, False),
+            Endpoint("/api/flows/list", "The flows in the folder, and the forms of steps", ListedFlows, self.list,
+                     Nothing, Role.DEPLOY, is_audited=False),
             _route("open", "The text of a flow or a module", NamedFile, FlowFile, self.open, False),
             _route("save", "Save a flow or a module", SaveOrder, FlowFile, self.save),
             _route("start", "Create a starter flow", StartOrder, FlowFile, self.start),
             _route("edit", "The text and the steps of a flow after an edit", EditOrder, DrawnFlow, self.edit, False),
             _route("preview", "The rows of each step, for samples of the sources", PreviewOrder, Preview, self.preview),
-            _route("deploy", "Submit a flow, and save it", DeployOrder, dict, self.deployer.deploy),
+            Endpoint("/api/flows/deploy", "Submit a flow, and save it", dict, self.deploy, DeployOrder, Role.DEPLOY,
+                     body_bytes_max=BODY_BYTES_MAX, for_audit=_for_audit),
             Endpoint("/api/flows/running", "The running version, and how a text differs from it", RunningFlow,
                      self.running, ComparedFlow, Role.DEPLOY, body_bytes_max=BODY_BYTES_MAX, is_audited=False),
         ))
         # fmt: on
 
-    def list(self, _: Nothing) -> ListedFlows:
+    def list(self, view: ClusterView, _: Question) -> ListedFlows:
         forms = (*[KINDS[kind].form for kind in MENU], *connector_forms().values())
-        folder, flows = self.folder, {name: component_name(name) for name in self.folder.flows()}
-        return ListedFlows(str(folder.path), tuple(flows), tuple(folder.data()), forms, tuple(starters.STARTERS), flows)
+        folder = self.folder
+        flows = tuple(folder.flows())
+        topologies = {}
+        with suppress(ClusterUnavailable):  # flows can be edited without a cluster
+            for flow in flows:
+                topologies[flow] = self.deployer.names.find(flow, self._scripts_in(view))
+        return ListedFlows(str(folder.path), flows, tuple(folder.data()), forms, tuple(starters.STARTERS), topologies)
+
+    def deploy(self, view: ClusterView, asked: Question) -> dict[str, Any]:
+        return self.deployer.deploy(asked.given, self._scripts_in(view))
+
+    def _scripts_in(self, view: ClusterView) -> ReadScript:
+        return partial(self.running_flows.read_script, view.control)
 
     def running(self, view: ClusterView, asked: Question) -> RunningFlow:
         last = self.deployer.last(asked.given.name)  # first, so that a deploy that has ended is among the versions
-        return msgspec.structs.replace(self.running_flows.compare(view.control, asked.given), last_deploy=last)
+        topology = self.deployer.names.find(asked.given.name, self._scripts_in(view))
+        found = self.running_flows.compare(view.control, asked.given, topology)
+        return msgspec.structs.replace(found, last_deploy=last)
 
     def open(self, order: NamedFile) -> FlowFile:
         return self.folder.open(order.name, order.is_module)
@@ -123,7 +141,7 @@ class Editor:
             is_number = any(one.family == "number" and one.path in values["arguments"] for one in edit.columns)
             self._add_function(edit.module, values["_function"], is_number)
         steps = tuple(map(partial(_drawn, flow), flow.steps.values()))
-        return DrawnFlow(text, steps, chosen, component_name(order.name), flow.parameters)
+        return DrawnFlow(text, steps, chosen, flow.parameters)
 
     def _add_function(self, module: str, name: str, is_number: bool) -> None:
         file = self.folder.open(module, is_module=True)
@@ -135,7 +153,8 @@ class Editor:
 
 def _module_of(flow: str) -> str:
     """A name that hides no installed module."""
-    return re.sub(r"\W|^(?=\d)", "_", flow.lower(), flags=re.ASCII) + "_steps"
+    name = flow if component_name(flow) == flow else make_unique_name(flow)
+    return re.sub(r"\W|^(?=\d)", "_", name.lower(), flags=re.ASCII) + "_steps"
 
 
 def _route(

@@ -30,11 +30,11 @@ from rainband.editor.spelling import (
     interval_of,
     name_in,
     name_of,
-    number_of,
     path_in,
     text_of,
 )
 from rainband.errors import UsageError
+from rainband.sql.syntax import unique
 
 ANY_SQL, EMPTY, NOT_EMPTY = "SQL condition", "is missing", "is present"
 TESTS = {
@@ -96,6 +96,10 @@ class Kind:
 
 def _first(columns: Sequence[Column], family: str) -> str:
     return next((column.path for column in columns if column.family == family), "")
+
+
+def _unused(name: str, columns: Sequence[Column]) -> str:
+    return unique(name, [column.path for column in columns])
 
 
 def _chosen(choices: dict[str, str], value: str) -> str:
@@ -213,9 +217,10 @@ def _read_split(tokens: Tokens) -> Values | None:
 
 def _start_split(columns: Sequence[Column]) -> Values:
     if column := _first(columns, "list"):
-        name = tokens_of(column)[-1].value
-        return {"column": column, "separator": "", "name": name[:-1] if name[1:].endswith("s") else "item"}
-    return {"column": _first(columns, "text"), "separator": " ", "name": "word"}
+        plural = tokens_of(column)[-1].value
+        name = plural[:-1] if plural[1:].endswith("s") else "item"
+        return {"column": column, "separator": "", "name": _unused(name, columns)}
+    return {"column": _first(columns, "text"), "separator": " ", "name": _unused("word", columns)}
 
 
 def _write_join(values: Values, aliases: Sequence[str] = ("a", "b")) -> str:
@@ -333,7 +338,10 @@ def _about_groups(values: Values, *per: str) -> str:
 def _write_top(values: Values) -> str:
     per = f"PARTITION BY {', '.join(map(column_of, values['per']))} " * bool(values["per"])
     order = column_of(values["column"]) + " DESC" * (values["order"] != "lowest")
-    rank = f"QUALIFY row_number() OVER ({per}ORDER BY {order}) <= {number_of(values['count'], 'the number of rows')}"
+    count = values["count"].strip()
+    if not re.fullmatch(r"[1-9][0-9]*", count):
+        raise UsageError(f"the number of rows is {count!r:.60}", "Enter a whole number, 1 or more")
+    rank = f"QUALIFY row_number() OVER ({per}ORDER BY {order}) <= {count}"
     return _select(["*"], name_of(values["input"]), rank)
 
 
@@ -386,7 +394,7 @@ def _read_python(tokens: Tokens) -> Values | None:
 
 def _start_python(columns: Sequence[Column]) -> Values:
     column = _first(columns, "text") or _first(columns, "number")
-    return {"arguments": [column] if column else [], "name": "result"}
+    return {"arguments": [column] if column else [], "name": _unused("result", columns)}
 
 
 # fmt: off

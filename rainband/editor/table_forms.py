@@ -70,6 +70,8 @@ def write_table(values: Values, side: str) -> str:
     """What follows the name of the table. Raises UsageError."""
     key, parts = list(map(_whole_column, values["key"])), []
     for row in values["columns"]:
+        if row.get("type") and not row.get("name"):
+            raise UsageError(f"a column of the type {row['type']:.60} has no name", "Enter one, or remove the column")
         if row.get("name"):
             parts.append(f"{name_of(row['name'])} {fragment(row.get('type', ''), 'the type') or 'TEXT'}")
             if values.get("_is_key_inline") and key == [name_of(row["name"])]:

@@ -395,3 +395,84 @@ def test_a_mistake_in_the_text_marks_its_step_line_and_column_on_any_screen(user
     browser.resize(390, 844, dark=True)
     assert browser.run("document.documentElement.scrollWidth - innerWidth") <= 0
     browser.resize(1280, 900)
+
+
+def value_of(user, name):
+    return user.browser.run(user.element(f"[name={json.dumps(name)}]") + ".value")
+
+
+def failing_steps(user):
+    return user.browser.run("[...document.querySelectorAll('.step.failing')].map((one) => one.dataset.step)")
+
+
+def save_status(user):
+    return user.browser.run("document.querySelector('.editor > header .facts').innerText")
+
+
+def open_sales(user, served, name):
+    Path(served.flows, "sales.csv").write_text("placed,amount\n2025-06-02 09:00:00,1.5\n2025-06-02 09:01:00,2.5\n")
+    file = Path(served.flows, f"{name}.sql")
+    file.write_text("""
+        CREATE TABLE sales WITH (connector = 'file', path = 'sales.csv');
+        CREATE VIEW large AS SELECT * FROM sales WHERE amount > 1;
+        CREATE VIEW few AS SELECT * FROM large LIMIT 5;
+        CREATE VIEW sums AS SELECT window_start, count(*) AS n
+        FROM TUMBLE(large, placed, INTERVAL 1 MINUTE) GROUP BY ALL;""")
+    user.browser.open(served.page)
+    user.click(name)
+    return file
+
+
+def test_refused_input_stays_marks_its_box_and_blocks_the_deploy(user, served):
+    browser, file = user.browser, open_sales(user, served, "refused")
+    user.choose_step("few")
+    user.enter("query", "SELECT (amount FROM large")
+    user.choose_step("sums")
+    user.enter("size", "1.5")
+    user.click("amount")
+    user.click("Flows")
+    user.click("refused")
+    user.choose_step("large")
+    user.click("Save")
+    assert (failing_steps(user), save_status(user)) == (["few", "sums"], "not saved")
+    user.click("Deploy")
+    browser.until_text("Correct this before you deploy")
+    assert "few › Query: The brackets in the query do not match" in browser.text()
+    assert "sums › Length: The length of the window is '1.5 minutes'" in browser.text()
+    assert browser.run("document.querySelector('dialog .sure').disabled")
+    user.click("Show")
+    assert value_of(user, "size") == "1.5"
+    user.enter("size", "2")
+    user.choose_step("few")
+    assert value_of(user, "query") == "SELECT (amount FROM large"
+    user.click("Discard my input")
+    user.click("Save")
+    assert (failing_steps(user), save_status(user)) == ([], "saved as refused.sql")
+    assert "window_start, amount, count(*)" in file.read_text()
+    assert "INTERVAL 2 MINUTE" in file.read_text()
+
+    user.choose_step("large")
+    user.enter("value", "0,5")
+    user.click("Deploy")
+    browser.until_text("Correct this before you deploy")
+    assert "large › Conditions: This step rejects every sample row" in browser.text()
+    assert browser.run("document.querySelector('dialog .sure').disabled")
+    user.click("Cancel")
+    user.click("Save")
+
+
+def test_what_is_typed_without_a_connection_is_not_called_saved_until_it_is(user, served):
+    browser, file = user.browser, open_sales(user, served, "offline")
+    user.choose_step("large")
+    user.click("Both")
+    browser.run("window.send = fetch; window.fetch = () => Promise.reject(new TypeError('offline'))")
+    user.enter("value", "2")
+    browser.run("document.querySelector('.sql textarea').focus()")
+    browser.type("-- typed offline\n")
+    user.click("Save")
+    assert save_status(user) == "not saved"
+    browser.run("window.fetch = send")
+    user.click("Save")
+    assert save_status(user) == "saved as offline.sql"
+    assert "-- typed offline" in file.read_text()
+    assert "amount > 2" in file.read_text()

@@ -15,9 +15,11 @@ import pytest
 from kit.browser import PATIENCE_S, Browser, chromium
 from kit.editing import User, rainband_edit
 from kit.own_network import own_network
+from rainband.editor.topology_names import make_unique_name
 
 pytestmark = pytest.mark.usefixtures("without_pandas")
-NAME, TOPOLOGY = "my shop", "my-shop"
+NAME = "my shop"
+TOPOLOGY = make_unique_name(NAME)
 STAGES = ("checking", "submitting", "loading", "starting")
 LONG = bool(os.environ.get("RAINBAND_LONG"))
 # Each process that imports it waits, or fails, while the test says so.
@@ -224,6 +226,13 @@ def test_the_page_and_the_canvas_show_the_same_steps_on_a_narrow_screen_too(shop
     browser.until_text("Undeployed changes: paid (changed).")
     shop.user.click("Undo")
     browser.until_text("No undeployed changes")
+
+    shop.user.click("Deploy")  # the choices of a dialog that is canceled change nothing
+    shop.user.click(selector="[name=start-over]")
+    shop.user.click(selector="[name=empty]")
+    shop.user.element("[name=empty]:checked")
+    shop.user.click("Cancel")
+    assert "owns_table" not in browser.run("document.querySelector('.sql textarea').value")
 
 
 @pytest.mark.skipif(not LONG, reason="set RAINBAND_LONG=1")

@@ -5,10 +5,11 @@ import { h } from "./dom.js";
 import { count, number } from "./format.js";
 import { icon } from "./icons.js";
 import { layOut } from "./layout.js";
+import { refusedInputs } from "./mistakes.js";
 import { findingOf, flowOf, SHARED } from "./steps.js";
 import { isFinished } from "./words.js";
 
-const BOX = { width: 164, height: 64, line: 14, letters: 22 }; // it grows by a line for so many letters of a summary
+const BOX = { width: 164, height: 64, line: 14, padding: 10, letters: 22 }; // it grows by a line for so many letters of a summary
 const GAP = { along: 38, across: 18, around: 22 };
 const FAR = 0.65; // below this zoom, a box shows only its name, in larger letters
 const ZOOMS = [0.25, 0.35, 0.5, 0.65, 0.8, 1, 1.25];
@@ -16,7 +17,7 @@ const CHOSEN = ".step[aria-current]";
 
 export class Canvas {
   constructor(page) {
-    Object.assign(this, { page, zoom: 1, shape: {}, drag: null });
+    Object.assign(this, { page, zoom: 1, shape: {}, drag: null, grown: {} });
   }
 
   /** The layout, which changes only with the steps and their connections. */
@@ -25,7 +26,9 @@ export class Canvas {
     const names = steps.map((step) => step.name);
     const pairs = steps.flatMap((step) => step.inputs.filter((input) => input !== step.name).map((input) => [input, step.name]));
     const lines = Math.min(5, Math.max(1, ...steps.map((step) => Math.ceil(step.summary.length / BOX.letters))));
-    const tall = BOX.height + BOX.line * (lines + (this.page.running.version ? 2 : 0)); // two more for the rate and the totals
+    const planned = BOX.height + BOX.line * (lines + (this.page.running.version ? 2 : 0)); // two more for the rate and the totals
+    if (this.grown.from !== planned) this.grown = { from: planned, to: planned };
+    const tall = this.grown.to;
     const key = JSON.stringify([names, pairs, tall]);
     if (this.shape.key === key) return this.shape;
     const { layers, breadth, places, ways } = layOut(names, pairs, { size: tall, gap: GAP.across, widest: 16, lane: 12 });
@@ -65,7 +68,7 @@ export class Canvas {
       button("+ Step or sink", () => page.offer(page.chosen), { disabled: !page.step || page.step.kind === "sink" }),
       h("span", { class: "apart" }),
       page.draft.steps.length > 8 && h("select", { key: "find", "aria-label": "Go to a step", value: page.chosen, onchange: (event) => page.choose(event.target.value) },
-        page.draft.steps.map(({ name }) => h("option", { key: name, value: name }, name, page.draft.previews.get(name)?.error && " (error)"))),
+        page.draft.steps.map(({ name }) => h("option", { key: name, value: name }, name, (page.draft.previews.get(name)?.error || refusedInputs(page.draft).some(({ step }) => step === name)) && " (error)"))),
       button("−", () => zoom(ZOOMS.findLast((one) => one < this.zoom)), { "aria-label": "Zoom out" }),
       button("Fit", () => zoom(this.fitting(ZOOMS[0]))), button("+", () => zoom(ZOOMS.find((one) => one > this.zoom)), { "aria-label": "Zoom in" }));
   }
@@ -86,6 +89,11 @@ export class Canvas {
   /** Keeps the chosen step in sight, and shrinks the flow to fit, unless the user has chosen a zoom. */
   follow(board) {
     if (!board.isConnected || !board.clientWidth) return;
+    const needed = this.zoom < FAR ? 0 : Math.max(...[...board.querySelectorAll(".step")].map(contentHeight));
+    if (needed > this.grown.to) { // the browser makes text larger than we ask for
+      this.grown.to = needed;
+      return this.page.draw();
+    }
     const room = `${this.shape.key} ${this.page.shown} ${board.offsetWidth} ${board.offsetHeight}`;
     if (this.fitted !== room && !this.isZoomedByUser) {
       this.fitted = room;
@@ -115,8 +123,9 @@ export class Canvas {
     const title = page.formOf(step)?.title ?? "Table";
     const what = ["source", "sink"].includes(kind) ? `${title} ${kind}` : title;
     const aside = preview ? preview.bad.length + preview.late.length : 0;
-    const rows = !preview ? "…" : preview.error ? (preview.is_unfinished ? "incomplete" : preview.needs_rows ? "needs rows" : "error") : preview.waits_for ? "error upstream" : `sample: ${count(preview.count, "row")}`;
-    const marks = ["node step", ["source", "sink"].includes(kind) && kind, name === page.chosen && "chosen", isOpen(preview) ? "open" : preview?.error && "failing", preview?.waits_for && "waiting", running && findingOf(now, running)?.verdict, this.drag?.over === name && "aimed"];
+    const isRefused = refusedInputs(page.draft).some((mistake) => mistake.step === name);
+    const rows = isRefused ? "error" : !preview ? "…" : preview.error ? (preview.is_unfinished ? "incomplete" : preview.needs_rows ? "needs rows" : "error") : preview.waits_for ? "error upstream" : `sample: ${count(preview.count, "row")}`;
+    const marks = ["node step", ["source", "sink"].includes(kind) && kind, name === page.chosen && "chosen", isRefused ? "failing" : isOpen(preview) ? "open" : preview?.error && "failing", preview?.waits_for && "waiting", running && findingOf(now, running)?.verdict, this.drag?.over === name && "aimed"];
     return h("div", { key: name, class: "place", style: { left: `${x}px`, top: `${y - this.shape.tall / 2}px`, width: `${BOX.width}px`, height: `${this.shape.tall}px` } },
       h("button", { type: "button", class: marks.filter(Boolean).join(" "), "data-step": name, "aria-current": name === page.chosen && "true", tabindex: name === page.chosen ? 0 : -1,
         title: `${name}: ${step.summary}`, "aria-description": `${what}${step.inputs.length ? `, reads ${step.inputs.join(" and ")}` : ""}`, onclick: () => page.choose(name) },
@@ -189,6 +198,9 @@ function pathOf(way) {
     return `C${middle},${way[index].y} ${middle},${y} ${x},${y}` + (index < way.length - 2 ? `h${BOX.width}` : "");
   }).join("");
 }
+
+/** The height that a box needs for its lines. */
+const contentHeight = (box) => [...box.querySelectorAll(":scope > :not(.alarm)")].reduce((sum, line) => sum + line.offsetHeight, BOX.padding);
 
 const arrowAt = ({ x, y }) => `M${x - 2},${y}l-8,-5v10z`;
 

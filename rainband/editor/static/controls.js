@@ -11,6 +11,9 @@ export const button = (text, onclick, more) => h("button", { type: "button", onc
 export const applies = (field, values) =>
   Object.entries(field.when).every(([name, wanted]) => (wanted.length ? wanted.includes(values[name]) : values[name]));
 
+/** A flag without a default may also be left unset, which a checkbox cannot show. */
+export const isSelect = (field) => field.kind === "flag" && !field.placeholder;
+
 /** The control of a field. `set(value, isTyping)` takes a new value. `around` has `columns(field)`, `inputs` and `suggestions(field)`. */
 export const control = (field, value, set, around) => CONTROLS[field.kind](field, value, set, around);
 
@@ -52,8 +55,11 @@ const CONTROLS = {
     if (!field.choices.length) return line({ ...field, placeholder: field.placeholder || "one, two" }, value, set, around);
     return chips(field, value ? value.split(", ") : [], (chosen) => set(chosen.join(", ")), field.choices);
   },
-  flag: (field, value, set) => h("input", { type: "checkbox", ...named(field), checked: (value || field.placeholder) === "true",
-    onchange: ({ target }) => set(String(target.checked) === field.placeholder ? "" : String(target.checked)) }),
+  flag(field, value, set) {
+    if (isSelect(field)) return select({ ...field, placeholder: "not set" }, value ?? "", set, ["", "true", "false"], (one) => (one === "true" ? "yes" : "no"));
+    return h("input", { type: "checkbox", ...named(field), checked: (value || field.placeholder) === "true",
+      onchange: ({ target }) => set(String(target.checked) === field.placeholder ? "" : String(target.checked)) });
+  },
   pairs: (field, value, set) => h("textarea", { ...typed(field, value, set), rows: 2, class: "code", placeholder: "name=value" }),
   query: (field, value, set) => [
     h("textarea", { ...typed(field, value.replace(/\r\n?/g, "\n"), set), rows: 9, class: "code", onkeydown: (event) => { if (event.key === "Enter" && (event.ctrlKey || event.metaKey)) set(event.target.value); } }),

@@ -1,15 +1,22 @@
 // The flow on the cluster: the dialog that deploys it, and its live statistics.
 
+import { button } from "./controls.js";
 import { h } from "./dom.js";
 import { call } from "./flows.js";
 import { Handover, review } from "./handover.js";
 import { cureOf } from "./health.js";
 import { ask, poll, Stream } from "./live.js";
+import { blockingMistakes, mistakeView } from "./mistakes.js";
 import { isFinished, linkOf, problem, status, verdict, words } from "./words.js";
 
 const OWNS = "option.owns_table";
 
 const quoteForShell = (word) => (/^[\w.=/-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
+
+const startsOver = (asked) => !asked.replaces || asked.handover.startsOver;
+
+/** The edits for the tables that the user has chosen to empty. The flow gets them only once it is deployed. */
+const emptyingEdits = (asked) => (startsOver(asked) ? [...asked.emptied] : []).map((step) => ({ do: "fill", step, values: { [OWNS]: "true" } }));
 
 export class Deploy {
   constructor(page) {
@@ -62,7 +69,7 @@ export class Deploy {
 
   open() {
     this.page.flush();
-    this.asked = { overwrite: false, replaces: !!this.page.running.version, handover: new Handover(() => this.request(true)) };
+    this.asked = { overwrite: false, replaces: !!this.page.running.version, emptied: new Set(), mistakes: [], handover: new Handover(() => this.request(true)) };
     this.request(true);
   }
 
@@ -72,18 +79,25 @@ export class Deploy {
     Object.assign(asked, { busy: isDryRun ? "Checking what a deploy would do …" : "Deploying. This continues even if you close the page …", failed: null });
     page.draw();
     try {
-      await draft.queue;
-      if (draft.parameters.some((name) => !draft.entered.has(name))) {
+      const hasValues = () => draft.parameters.every((name) => draft.entered.has(name));
+      await draft.applyInputs();
+      await draft.previewing;
+      asked.mistakes = hasValues() ? blockingMistakes(draft) : [];
+      if (!hasValues() || asked.mistakes.length > 0) {
         Object.assign(asked, { busy: "", found: null });
         page.draw();
         return;
       }
       if (isDryRun) {
+        await page.running.look(); // which finds the name of the topology
+        if (page.running.failed) throw page.running.failed;
         const { topologies, killed = [] } = await ask("/api/topologies");
         asked.resumes = killed.some((one) => one.name === draft.topology && one.only_copy_of);
         asked.replaces = asked.resumes || topologies.some((one) => one.name === draft.topology);
       }
-      const order = { name: draft.name, text: draft.text, version: draft.file.version, overwrite: asked.overwrite, replace: asked.replaces, drop_state: asked.handover.dropState, rename_state: asked.handover.renameState, parameters: draft.values };
+      let { text } = draft;
+      for (const edit of emptyingEdits(asked)) ({ text } = await call("edit", { name: draft.name, text, edit }));
+      const order = { name: draft.name, text, version: draft.file.version, overwrite: asked.overwrite, replace: asked.replaces, drop_state: asked.handover.dropState, rename_state: asked.handover.renameState, parameters: draft.values };
       if (isDryRun) [asked.found, asked.now] = [await call("deploy", { ...order, dry_run: true }), asked.resumes ? { components: {} } : asked.replaces && await ask(this.path)];
       else await this.submit(order, asked);
     } catch (error) {
@@ -99,6 +113,8 @@ export class Deploy {
     try {
       const { version } = await call("deploy", order);
       page.draft.file = { name: order.name, text: order.text, version };
+      for (const edit of emptyingEdits(asked)) await page.draft.edit(edit);
+      page.draft.inputs.forgetApplied();
     } finally {
       await page.running.look();
       this.isSending = false;
@@ -138,9 +154,12 @@ export class Deploy {
     const sinks = page.draft.steps.filter((step) => step.kind === "sink" && !("definition" in step.values) && page.formOf(step)?.fields.some(({ name }) => name === OWNS));
     return sinks.map(({ name, values }) => {
       const owns = values[OWNS] === "true";
-      const turn = async () => { await page.edit({ do: "fill", step: name, values: { [OWNS]: owns ? "" : "true" } }); page.draw(); };
-      return h("label", { key: `empty ${name}`, class: "choice within" }, h("input", { type: "checkbox", name: "empty", checked: owns, disabled: !!asked.busy, onchange: turn }),
-        h("span", null, h("strong", null, `Empty the ${name} table first`), h("small", null, "Otherwise, stale results stay in the table. This sets owns_table on the sink, which then empties its table whenever the flow starts from the beginning.")));
+      const turn = () => {
+        if (!asked.emptied.delete(name)) asked.emptied.add(name);
+        this.request(true);
+      };
+      return h("label", { key: `empty ${name}`, class: asked.replaces ? "choice within" : "choice" }, h("input", { type: "checkbox", name: "empty", checked: owns || asked.emptied.has(name), disabled: owns || !!asked.busy, onchange: turn }),
+        h("span", null, h("strong", null, `Empty the ${name} table first`), h("small", null, "Otherwise, any rows of an earlier run stay in the table. This sets owns_table on the sink, which then empties its table whenever the flow starts from the beginning.")));
     });
   }
 
@@ -152,6 +171,17 @@ export class Deploy {
       .map(({ name, note }) => h("p", { key: name + note, class: "finding degraded" }, h("strong", null, `${name}: `), note));
   }
 
+  /** The mistakes that block the deploy, each with a button that leads to its step. */
+  mistakes() {
+    const { asked, page } = this;
+    const show = (step) => (event) => {
+      event.target.closest("dialog").close();
+      page.choose(step);
+    };
+    return [h("p", { key: "blocked" }, "Correct this before you deploy:"), asked.mistakes.map((mistake) =>
+      mistakeView(page, mistake, page.draft.step(mistake.step) ? button("Show", show(mistake.step)) : mistake.line && `(Line ${mistake.line})`))];
+  }
+
   dialog() {
     const { asked, page } = this;
     if (!asked) return null;
@@ -160,13 +190,16 @@ export class Deploy {
     const does = !replaces ? "starts it from the beginning of its sources" : asked.resumes ? "continues where it was killed" : now?.status === "INACTIVE" ? "starts it in place of the stopped version" : "replaces the running version";
     const isUnused = failed?.reason === "nothing_to_run";
     const file = quoteForShell(`${page.name}.sql`);
+    const name = page.draft.topology && page.draft.topology !== page.name ? ` --name ${page.draft.topology}` : "";
     const values = Object.entries(page.draft.values).map(([name, value]) => ` ${quoteForShell(`${name}=${value}`)}`).join("");
     return h("dialog", { key: "deploy", class: "wide", "aria-label": title, ref: (dialog) => dialog.showModal(), onclose: () => { if (this.asked === asked) this.asked = null; page.draw(); } },
       h("h2", null, title), this.parameterFields(), busy && h("p", { key: "busy", role: "status" }, busy),
+      !busy && asked.mistakes.length > 0 && this.mistakes(),
       found && !failed && [!busy && !found.refused && h("p", { key: "accepted" }, `The cluster would accept this flow. ${replaces ? "Replace" : "Deploy"} saves ${page.name}.sql and ${does}.`), this.warnings(), review(found),
-        now ? [handover.view(found, now, !!busy), handover.startsOver && this.emptying()] : found.components.filter((one) => one.result === "refused").map(({ why, fix }) => h("div", null, problem({ message: why, fix })))],
+        now ? handover.view(found, now, !!busy) : found.components.filter((one) => one.result === "refused").map(({ why, fix }) => h("div", null, problem({ message: why, fix }))),
+        startsOver(asked) && this.emptying()],
       failed && problem(isUnused ? { message: "this flow has no sink", fix: "Add one after the last step. For a live table or chart, use SQLite, which needs no server." } : failed),
-      h("details", { key: "command" }, h("summary", null, "In a terminal"), "In the flows folder: ", h("code", null, `rainband submit ${file}${replaces ? " --replace" : ""}${handover.options}${values && ` --${values}`}`)),
+      h("details", { key: "command" }, h("summary", null, "In a terminal"), "In the flows folder: ", h("code", null, `rainband submit ${file}${name}${replaces ? " --replace" : ""}${handover.options}${values && ` --${values}`}`)),
       h("footer", { key: "footer" }, h("button", { key: "cancel", type: "button", onclick: (event) => event.target.closest("dialog").close() }, this.isSending ? "Close" : "Cancel"),
         failed?.code === "file_changed" && h("button", { type: "button", class: "danger", onclick: () => { asked.overwrite = true; this.request(true); } }, "Overwrite the file"),
         h("button", { key: "sure", type: "button", class: "sure", disabled: !!busy || !!failed || !found || found.refused, onclick: () => this.request(false) }, replaces ? "Replace" : "Deploy")));

@@ -1,6 +1,8 @@
 // The text of one flow while it is edited: its steps, its history and its preview. The server makes every edit.
 
 import { call } from "./flows.js";
+import { Inputs, NAME } from "./inputs.js";
+import { hasForm } from "./mistakes.js";
 
 export const SHOWN_ROWS = 200;
 const unsaved = new Map(); // by name, so that a visit to another page loses nothing
@@ -19,11 +21,13 @@ export class Draft {
     this.columns = new Map(); // the last known ones of each step, which forms offer even while it has an error
     this.parameters = []; // the names of its $parameters
     this.entered = new Map(); // their values, which are not saved with the file
+    this.inputs = new Inputs();
     this.queue = Promise.resolve();
   }
 
+  /** Whether the files lack anything that the user has done or typed. */
   get isChanged() {
-    return !!this.file && this.text !== this.file.text;
+    return !!this.file && (this.text !== this.file.text || this.inputs.hasUnsaved);
   }
 
   /** The values that were entered for the parameters that the text still has. */
@@ -35,11 +39,11 @@ export class Draft {
     return this.steps.find((step) => step.name === name);
   }
 
-  /** Each action needs the text that the one before has made. */
+  /** Each action needs the text that the one before has made, including what was typed into the SQL view. */
   inTurn(action) {
     this.waiting += 1;
     this.draw();
-    const done = this.queue.then(action).finally(() => { this.waiting -= 1; this.draw(); });
+    const done = this.queue.then(() => this.applySql()).then(action).finally(() => { this.waiting -= 1; this.draw(); });
     this.queue = done.catch(() => {});
     return done;
   }
@@ -50,29 +54,96 @@ export class Draft {
       if (this.file) this.past.push(this.text);
       await this.show(file.text);
       this.file = file;
+      this.inputs.forgetApplied();
       this.preview(false);
     });
   }
 
   async show(text, edit) {
     const drawn = await call("edit", { name: this.name, text, edit });
-    Object.assign(this, { text: drawn.text, steps: drawn.steps, topology: drawn.topology, parameters: drawn.parameters });
+    Object.assign(this, { text: drawn.text, steps: drawn.steps, parameters: drawn.parameters });
     return drawn.chosen;
   }
 
-  /** Resolves to the step to show. Edits in a row with the same `group` are undone together. */
-  edit(edit, group) {
-    return this.inTurn(async () => {
-      const before = this.text;
-      const chosen = await this.show(before, edit);
-      if (edit.do === "rename" && chosen !== edit.step && Object.hasOwn(this.samples, edit.step)) this.samples[chosen] = this.samples[edit.step];
-      if (this.text !== before) {
-        if (!group || group !== this.group) this.past.push(before);
-        Object.assign(this, { group, future: [] });
+  /** Resolves to the step to show. */
+  edit(edit) {
+    return this.inTurn(() => this.apply(edit));
+  }
+
+  /** Edits in a row with the same `group` are undone together. */
+  async apply(edit, group) {
+    const before = this.text;
+    const chosen = await this.show(before, edit);
+    if (edit.do === "rename" && chosen !== edit.step && Object.hasOwn(this.samples, edit.step)) this.samples[chosen] = this.samples[edit.step];
+    this.inputs.follow(edit, chosen);
+    if (this.text !== before) {
+      if (!group || group !== this.group) this.past.push(before);
+      Object.assign(this, { group, future: [] });
+      this.preview();
+    }
+    return chosen;
+  }
+
+  async applySql() {
+    const { inputs } = this;
+    const text = inputs.sql;
+    if (text === null) return;
+    await this.apply({ do: "type", text }, "typing");
+    if (inputs.sql === text) inputs.sql = null;
+    inputs.forgetApplied();
+  }
+
+  /** Resolves when all that was typed into the SQL view is in the text. */
+  catchUp() {
+    return this.inTurn(() => {});
+  }
+
+  /** Writes the input of a form into the text. Resolves to whether it could; otherwise the input has the error. */
+  async fill(form, field) {
+    try {
+      await this.inTurn(async () => {
+        const values = { ...form.values };
+        await this.apply({ do: "fill", step: form.step, values }, field && `${form.step} ${field}`);
+        form.applied(values);
+        // The text may have given SQL another layout, or another form.
+        if (!hasForm(this, form) || "query" in values || "definition" in values) form.forgetApplied();
+      });
+    } catch (error) {
+      form.error = error;
+      this.draw();
+    }
+    return !form.error;
+  }
+
+  async openModule(module) {
+    try {
+      const file = await call("open", { name: module.name, is_module: true });
+      Object.assign(module, { file, text: file.text, error: null });
+    } catch (error) {
+      module.error = error;
+    }
+    this.draw();
+  }
+
+  /** A module is saved without its flow, because a preview imports it from its file. If that fails, it has the error. */
+  async saveModule(module, overwrite = false) {
+    try {
+      await this.inTurn(async () => {
+        module.file = await call("save", { name: module.name, text: module.text, version: module.file.version, overwrite, is_module: true });
+        module.error = null;
         this.preview();
-      }
-      return chosen;
-    });
+      });
+    } catch (error) {
+      module.error = error;
+      this.draw();
+    }
+  }
+
+  /** Tries again to apply or save all that was typed. */
+  async applyInputs() {
+    await this.catchUp();
+    for (const form of this.inputs.unappliedForms) if (form.kind !== NAME && hasForm(this, form)) await this.fill(form);
+    for (const module of this.inputs.unsavedModules) await this.saveModule(module);
   }
 
   /** Undo, or with the lists swapped, redo. */
@@ -84,12 +155,15 @@ export class Draft {
       this[from].pop();
       this[to].push(before);
       this.group = null;
+      this.inputs.restore(this.steps);
+      this.inputs.forgetApplied();
       this.preview();
     });
   }
 
-  save(overwrite = false) {
-    return this.inTurn(async () => { this.file = await call("save", { name: this.name, text: this.text, version: this.file.version, overwrite }); });
+  async save(overwrite = false) {
+    await this.applyInputs();
+    await this.inTurn(async () => { this.file = await call("save", { name: this.name, text: this.text, version: this.file.version, overwrite }); });
   }
 
   /** At most one preview is under way. Resolves when the newest text has had its own. */

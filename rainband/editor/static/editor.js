@@ -8,6 +8,7 @@ import { Draft } from "./draft.js";
 import { call, Page, refusal } from "./flows.js";
 import { Inspector } from "./inspector.js";
 import { menu } from "./menu.js";
+import { refusedInputs, refusedView } from "./mistakes.js";
 import { logEdit, Rows } from "./rows.js";
 import { Running } from "./running.js";
 import { Text } from "./text.js";
@@ -57,7 +58,6 @@ export class EditorPage extends Page {
   reopen() {
     return this.attempt(async () => {
       await this.draft.open();
-      this.inspector.reset();
       if (!this.step) this.chosen = this.draft.steps[0]?.name ?? "";
     });
   }
@@ -85,7 +85,7 @@ export class EditorPage extends Page {
 
   choose(name) {
     this.flush();
-    if (name !== this.chosen) this.inspector.reset();
+    if (name !== this.chosen) this.draft.inputs.forgetSavedModules();
     this.chosen = name;
     this.draw();
   }
@@ -95,7 +95,7 @@ export class EditorPage extends Page {
     this.flush();
     return this.attempt(async () => {
       const chosen = await this.draft.edit(edit);
-      this.inspector.reset();
+      this.draft.inputs.forgetApplied();
       this.chosen = chosen || (this.draft.steps[0]?.name ?? "");
       this.focus(focus);
     });
@@ -128,7 +128,6 @@ export class EditorPage extends Page {
     this.attempt(async () => {
       const place = this.draft.steps.indexOf(this.step);
       await this.draft.travel(from, to);
-      this.inspector.reset();
       if (!this.step) this.chosen = (this.draft.steps[place] ?? this.draft.steps.at(-1))?.name ?? "";
     });
   }
@@ -175,6 +174,7 @@ export class EditorPage extends Page {
     const { failed, draft } = this;
     const choices = failed?.code === "file_changed" && h("p", { class: "actions" },
       h("button", { type: "button", onclick: () => this.reopen() }, "Open the file on disk"), h("button", { type: "button", class: "danger", onclick: () => this.save(true) }, "Overwrite it"));
-    return [failed && h("div", null, problem(failed), choices), this.running.view(), this.deploy.finding(), draft.errors.slice(0, 2).map((error) => h("div", null, this.text.mistake(error)))];
+    const elsewhere = refusedInputs(draft).filter(({ step, typed }) => typed || step !== this.chosen); // the form shows its own
+    return [failed && h("div", null, problem(failed), choices), elsewhere.map((mistake) => h("div", null, refusedView(this, mistake))), this.running.view(), this.deploy.finding(), draft.errors.slice(0, 2).map((error) => h("div", null, this.text.mistake(error)))];
   }
 }

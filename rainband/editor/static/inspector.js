@@ -1,10 +1,12 @@
 // The form of the chosen step.
 
-import { applies, button, control } from "./controls.js";
+import { isOpen } from "./canvas.js";
+import { applies, button, control, isSelect } from "./controls.js";
 import { h } from "./dom.js";
-import { call } from "./flows.js";
 import { icon } from "./icons.js";
-import { problem, words } from "./words.js";
+import { NAME } from "./inputs.js";
+import { mistakeView, refusedInputs, refusedView } from "./mistakes.js";
+import { words } from "./words.js";
 
 const UNFIT = { help: "This table can only be edited as SQL.", fields: [{ name: "definition", label: "Definition", kind: "query", when: {} }] };
 const PLACES = ["option.url", "option.secret", "option.schema", "option.table", "option.query", "option.topic", "option.collection"];
@@ -15,54 +17,67 @@ const formulasOf = ({ values }) => values.columns.filter(({ type }) => /^as\b/i.
 export class Inspector {
   constructor(page) {
     this.page = page;
-    this.reset();
   }
 
-  /** `entered` has what the user has put into this form. It may be incomplete, and then the text lacks it. */
-  reset() {
-    Object.assign(this, { entered: {}, failed: null, module: null });
+  inputOf({ name, kind }) {
+    return this.page.draft.inputs.form(name, kind);
   }
 
   set(step, field, value, isTyping) {
     if (field.name === "option.example" && !value) return this.page.attempt(() => this.listColumns(step.name));
-    const entered = Object.assign(this.entered, { [field.name]: value });
+    const input = this.inputOf(step);
+    input.set(field.name, value);
     // Another table has other columns. Those that the user has chosen stay.
     const isOther = !isTyping && PLACES.includes(field.name) && step.kind === "source" && this.listed === JSON.stringify(step.values.columns);
-    if (isOther || field.name === "option.example") Object.assign(entered, { columns: formulasOf(step), key: [] });
+    if (isOther || field.name === "option.example") {
+      input.set("columns", formulasOf(step));
+      input.set("key", []);
+    }
     this.page.draw();
     // Half a query may fit another form, and half an address may be another server's, or end in a password.
     if (isTyping && (field.kind === "query" || field.name.startsWith("option."))) return;
-    this.page.later(() => this.send(step, entered, field.name));
+    this.page.later(() => this.page.attempt(() => this.send(step, input, field.name, value)));
     if (!isTyping) this.page.flush();
   }
 
-  async send({ name, kind, connector }, entered, field) {
-    const { draft } = this.page;
-    try {
-      await draft.edit({ do: "fill", step: name, values: { ...entered } }, `${name} ${field}`);
-      this.failed = null;
-      if (entered === this.entered && (draft.step(name).kind !== kind || "query" in entered || "definition" in entered)) this.reset();
-      const renamed = kind === "source" && NAMING.includes(field) && await this.nameAfter(name, entered[field]);
-      if (kind === "source" && !["file", "generated"].includes(connector) && field !== "columns") await this.listColumns(renamed || name);
-    } catch (error) {
-      if (entered === this.entered) this.failed = error;
-      else this.page.failed = error;
-    }
-    this.page.draw();
+  async send({ kind, connector }, input, field, value) {
+    const isApplied = await this.page.draft.fill(input, field);
+    if (!isApplied || kind !== "source") return;
+    if (NAMING.includes(field)) await this.nameAfter(input.step, value);
+    if (!["file", "generated"].includes(connector) && field !== "columns") await this.listColumns(input.step);
   }
 
-  /** A source that has no name of its own yet gets that of its file, table or topic. Resolves to the new name, if any. */
+  /** A name that is refused stays in its field. */
+  async rename(step, field) {
+    const { page } = this;
+    const { inputs } = page.draft;
+    const input = inputs.form(step.name, NAME);
+    const hasFocus = document.activeElement === field;
+    input.set("step", field.value);
+    page.flush();
+    try {
+      const name = await page.draft.edit({ do: "rename", step: step.name, name: field.value, is_running: !!page.deploy.stream });
+      inputs.discard(input);
+      inputs.forgetApplied();
+      if (page.chosen === step.name) page.chosen = name;
+      page.focus(hasFocus && ".step[aria-current]");
+    } catch (error) {
+      input.error = error;
+      page.draw();
+    }
+  }
+
+  /** A source that has no name of its own yet gets that of its file, table or topic. */
   async nameAfter(step, place) {
     const { page } = this;
     const connector = page.step?.connector;
     const name = (connector === "file" ? /([a-z]\w*)\.[\w.]+$/i : /([a-z]\w*)$/i).exec(place.split("/").at(-1).replaceAll("-", "_"))?.[1].toLowerCase();
     const isTaken = page.draft.steps.some((other) => other.name.toLowerCase() === name);
     const isGiven = step === this.named || (connector === "generated" ? /^orders(_\d+)?$/ : /^source(_\d+)?$/).test(step);
-    if (!isGiven || !name || isTaken || page.deploy.stream || page.chosen !== step) return "";
+    if (!isGiven || !name || isTaken || page.deploy.stream || page.chosen !== step) return;
     this.named = name;
     const field = document.activeElement?.name;
     await page.edit({ do: "rename", step, name }, field && `.inspector [name="${CSS.escape(field)}"]`);
-    return page.draft.step(name)?.name;
   }
 
   /** Writes what the preview has found into the text. Only a file and an example tell their columns again when the flow starts. */
@@ -74,13 +89,13 @@ export class Inspector {
     const { connector, values: { columns: own, key } } = draft.step(name);
     const guessed = preview.columns.map((column, index) => ({ name: column, type: preview.types[index] })).filter((one) => !own.some((other) => other.name === one.name));
     const values = { columns: [...guessed, ...own], key: key.length ? key : preview.key, ...(connector === "generated" && { "option.example": "" }) };
-    for (const field in values) delete this.entered[field];
+    this.inputOf(draft.step(name)).forget(Object.keys(values));
     await draft.edit({ do: "fill", step: name, values });
     this.listed = JSON.stringify(draft.step(name).values.columns);
   }
 
   async listAgain(step) {
-    for (const field of ["columns", "key"]) delete this.entered[field];
+    this.inputOf(step).forget(["columns", "key"]);
     await this.page.draft.edit({ do: "fill", step: step.name, values: { columns: formulasOf(step), key: [] } });
     await this.listColumns(step.name);
   }
@@ -90,10 +105,14 @@ export class Inspector {
     const { step, draft } = page;
     if (!step) return h("aside", { key: "none", class: "inspector" }, h("p", { class: "none" }, "Select a step to edit it."));
     const form = "definition" in step.values ? UNFIT : page.formOf(step);
-    const values = { ...step.values, ...this.entered };
+    const values = { ...step.values, ...this.inputOf(step).values };
+    const refused = refusedInputs(draft).filter((mistake) => mistake.step === step.name && !mistake.typed);
+    const preview = draft.previews.get(step.name);
+    const wrongFields = refused.length > 0 ? refused.map(({ field }) => field) : [!isOpen(preview) && preview?.error?.field];
     const fields = form.fields.filter((field) => applies(field, values));
-    const isUsual = (field) => !field.is_rare || step.values[field.name]?.length > 0;
-    const rename = ({ target }) => target.value !== step.name && page.edit({ do: "rename", step: step.name, name: target.value, is_running: !!page.deploy.stream }, document.activeElement === target && ".step[aria-current]");
+    const isUsual = (field) => !field.is_rare || step.values[field.name]?.length > 0 || wrongFields.includes(field.name);
+    const name = draft.inputs.form(step.name, NAME).values.step ?? step.name;
+    const marked = (field) => (wrongFields.includes(field) ? "field wrong" : "field");
     const leave = (event) => { if (event.key === "Escape") page.focus(".step[aria-current]"); };
     const around = {
       inputs: draft.steps.filter((other) => other !== step && other.kind !== "sink").map((other) => other.name),
@@ -101,7 +120,7 @@ export class Inspector {
       suggestions: (field) => (field.name === "option.path" && step.kind === "source" && step.connector === "file" ? page.listed.data : []),
     };
     const isExample = (field) => field.name === "columns" && values["option.example"] && !values.columns.length;
-    const shown = (field) => h("div", { key: field.name, class: `field is-${field.kind}` },
+    const shown = (field) => h("div", { key: field.name, class: `${marked(field.name)} is-${isSelect(field) ? "choice" : field.kind}` },
       h("span", { class: "label", "aria-hidden": "true" }, field.label, field.is_required && field.kind !== "rows" && h("small", null, " required"),
         field.name.startsWith("option.") && field.name !== `option.${field.label.toLowerCase()}` && h("code", { title: "Option name in SQL" }, field.name.slice("option.".length))),
       field.name === "columns" && step.kind === "source" && this.guessed(step),
@@ -114,9 +133,9 @@ export class Inspector {
       h("header", { class: "title" }, h("h2", null, icon(form), form.title ?? "Table", step.connector && !form.title?.includes(" ") && ` ${step.kind}`),
         h("div", { class: "actions" }, h("button", { type: "button", class: "danger", onclick: () => page.edit({ do: "delete", step: step.name }, ".step[aria-current]") }, "Delete"))),
       h("p", { class: "facts" }, words(form.help)),
-      h("label", { class: "field" }, h("span", { class: "label" }, "Step name"), h("input", { name: "step", value: step.name, autocomplete: "off", spellcheck: "false", onchange: rename, onfocus: ({ target }) => target.select() })),
-      this.failed && problem(this.failed),
-      h("div", { key: "fields", class: "fields" }, fields.filter(isUsual).map(shown), step.module && this.code(step.module),
+      h("label", { class: marked("step") }, h("span", { class: "label" }, "Step name"), h("input", { name: "step", value: name, autocomplete: "off", spellcheck: "false", onchange: ({ target }) => this.rename(step, target), onfocus: ({ target }) => target.select() })),
+      h("div", { key: "refused", class: "refused" }, refused.map((mistake) => refusedView(page, mistake))),
+      h("div", { key: "fields", class: "fields" }, fields.filter(isUsual).map(shown), step.module && this.code(step.module, marked("module")),
         rare.length > 0 && h("details", { key: "rare" }, h("summary", null, `${rare.length} more options`), rare.map(shown))));
   }
 
@@ -137,27 +156,22 @@ export class Inspector {
       button("Use that as the key", () => this.set(step, field, wanted)));
   }
 
-  /** The module of a Python step. It is saved at once, because a preview imports it from its file. */
-  code(name) {
-    const attempt = async (request) => {
-      try {
-        Object.assign(this, { module: await request, failed: null });
-      } catch (error) {
-        this.failed = error;
-      }
-      this.page.draw();
+  /** The module of a Python step. It is saved when its field is left. */
+  code(name, marks) {
+    const { page } = this;
+    const { draft } = page;
+    const module = draft.inputs.module(name);
+    const type = ({ target }) => {
+      module.text = module.file.text.includes("\r\n") ? target.value.replaceAll("\n", "\r\n") : target.value;
+      draft.inputs.modules.set(name, module); // which may have been forgotten since it was drawn
+      page.draw();
     };
-    const save = (element, overwrite = false) => {
-      const text = this.module.text.includes("\r\n") ? element.value.replaceAll("\n", "\r\n") : element.value;
-      attempt(call("save", { name, text, version: this.module.version, overwrite, is_module: true })).then(() => this.page.draft.preview());
-    };
-    const area = (event) => event.target.closest(".field").querySelector("textarea");
-    const open = () => attempt(call("open", { name, is_module: true }));
-    if (!this.module && !this.failed) { this.module = { name }; open(); }
-    return h("div", { key: "code", class: "field is-query" }, h("span", { class: "label" }, `${name.replaceAll(".", "/")}.py`),
-      this.module?.version === "" ? h("small", null, "This module is not in the flows folder.") : this.module?.version && [
-        h("textarea", { name: "module", "aria-label": "Python module", class: "code", rows: 10, wrap: "off", spellcheck: "false", value: this.module.text.replaceAll("\r\n", "\n"), onchange: (event) => save(event.target) }),
-        h("div", { class: "actions" }, h("button", { type: "button", onclick: () => this.page.draft.preview() }, "Save and run"), this.failed?.code === "file_changed" &&
-          [h("button", { type: "button", onclick: open }, "Reload"), h("button", { type: "button", class: "danger", onclick: (event) => save(area(event), true) }, "Overwrite")])]);
+    module.opening ??= draft.openModule(module);
+    return h("div", { key: "code", class: `${marks} is-query` }, h("span", { class: "label" }, `${name.replaceAll(".", "/")}.py`),
+      !module.file && module.error && mistakeView(page, module.error),
+      module.file?.version === "" ? h("small", null, "This module is not in the flows folder.") : module.file && [
+        h("textarea", { name: "module", "aria-label": "Python module", class: "code", rows: 10, wrap: "off", spellcheck: "false", value: module.text.replaceAll("\r\n", "\n"), oninput: type, onchange: () => draft.saveModule(module) }),
+        h("div", { class: "actions" }, button("Save and run", () => (module.isChanged ? draft.saveModule(module) : draft.preview())),
+          module.error?.code === "file_changed" && button("Overwrite", () => draft.saveModule(module, true), { class: "danger" }))]);
   }
 }

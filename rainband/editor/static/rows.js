@@ -6,6 +6,7 @@ import { h } from "./dom.js";
 import { SHOWN_ROWS } from "./draft.js";
 import { count, number, rounded } from "./format.js";
 import { Held, WRITER } from "./held.js";
+import { previewMistake } from "./mistakes.js";
 import { allDigits, Results } from "./results.js";
 import { problem } from "./words.js";
 
@@ -79,7 +80,7 @@ export class Rows {
     const { page } = this;
     const isPasting = this.pasting === step.name || preview.error?.reason === "needs_pasted_rows";
     if (preview.waits_for) return h("p", { class: "none" }, "This step has no rows until the error in ", h("button", { type: "button", onclick: () => page.choose(preview.waits_for) }, preview.waits_for), " is fixed.");
-    return [preview.error && h("div", { class: isOpen(preview) && "open" }, page.text.mistake(preview.error), this.asLog(step)), preview.note && h("p", { class: "finding degraded" }, preview.note), isPasting && this.paste(step),
+    return [preview.error && h("div", { class: isOpen(preview) && "open" }, page.text.mistake(previewMistake(page.draft, step.name)), this.asLog(step)), preview.note && h("p", { class: "finding degraded" }, preview.note), isPasting && this.paste(step),
       preview.columns.length > 0 && this.shown(step, preview), !preview.error && !preview.count && h("p", { class: "none" }, "No sample rows reach this step.")];
   }
 
@@ -104,9 +105,10 @@ export class Rows {
       }
       this.page.draw();
     };
-    const before = Object.hasOwn(draft.samples, name) ? draft.samples[name].map((row) => JSON.stringify(row)).join("\n") : "";
+    const used = Object.hasOwn(draft.samples, name) ? draft.samples[name].map((row) => JSON.stringify(row)).join("\n") : "";
+    const keep = (event) => draft.inputs.pasted.set(name, event.target.value);
     return h("form", { key: "paste", class: "paste", onsubmit: use }, this.failed && problem(this.failed),
-      h("textarea", { name: "rows", class: "code", rows: 4, value: before, spellcheck: "false", "aria-label": "Rows as JSON", placeholder: 'One JSON object per line, such as\n{"item": "tea", "cents": 450, "placed": "2025-06-02T09:00:00Z"}' }),
+      h("textarea", { name: "rows", class: "code", rows: 4, value: draft.inputs.pasted.get(name) ?? used, oninput: keep, spellcheck: "false", "aria-label": "Rows as JSON", placeholder: 'One JSON object per line, such as\n{"item": "tea", "cents": 450, "placed": "2025-06-02T09:00:00Z"}' }),
       h("button", { class: "sure" }, "Use these rows"), h("small", null, " They are only used for the preview and are not saved."));
   }
 }

@@ -48,6 +48,7 @@ export class Running {
       const found = await call("running", { name: draft.name, text: draft.text });
       if (this.isClosed) return;
       Object.assign(this, { found, failed: null });
+      draft.topology = found.topology;
       page.deploy.watch(!!this.version);
       // A deploy that outlived its page has saved the file after this page had opened it.
       const saved = found.last_deploy?.file_version;

@@ -1,27 +1,27 @@
 // The flow as SQL: a text area, over a copy of its text in colours.
 
+import { button } from "./controls.js";
 import { h } from "./dom.js";
-import { sentence, words } from "./words.js";
+import { mistakeView } from "./mistakes.js";
 
 const PARTS = /(--.*|\/\*[^]*?\*\/)|('(?:[^']|'')*')|"[^"]*"|\b(\d[\d.]*)\b|\b(create|table|view|function|language|insert|into|with|as|select|from|where|group|order|by|all|having|qualify|limit|union|left|join|on|using|and|or|not|is|null|in|between|over|partition|desc|distinct|interval|watermark|for|primary|key|case|when|then|else|end|set|values|true|false|exclude)\b/gi;
 const KINDS = ["comment", "string", "number", "keyword"];
 
-/** A message may begin with a name of the user's, which must keep its case. */
-const statement = (message) => (/^(the|this|there|these|an?|no|syntax) /.test(message) ? sentence(message) : message[0] + sentence(message).slice(1));
-
 export class Text {
   constructor(page) {
-    Object.assign(this, { page, typed: null, coloured: {} });
+    Object.assign(this, { page, coloured: {} });
   }
 
-  /** `typed` is what the server has not taken over yet. */
+  /** What the server has not taken over yet, or null. */
+  get typed() {
+    return this.page.draft.inputs.sql;
+  }
+
   type(text) {
     const { page } = this;
-    this.typed = text;
+    page.draft.inputs.sql = text;
     page.later(() => page.attempt(async () => {
-      await page.draft.edit({ do: "type", text }, "typing");
-      if (this.typed === text) this.typed = null;
-      page.inspector.reset();
+      await page.draft.catchUp();
       this.follow();
     }));
     page.draw();
@@ -46,8 +46,7 @@ export class Text {
         this.area.setSelectionRange(at, at + /^\w*/.exec(this.area.value.slice(at))[0].length);
       });
     };
-    return h("p", { class: "problem", role: "alert" }, h("strong", null, words(statement(error.message))), " ", error.fix && words(sentence(error.fix)), " ",
-      error.line && h("button", { type: "button", onclick: go }, `Line ${error.line}, column ${error.column}`));
+    return mistakeView(this.page, error, error.line && button(`Line ${error.line}, column ${error.column}`, go));
   }
 
   view() {

@@ -15,7 +15,7 @@ from rainband.connectors.built_in import BUILT_IN
 from rainband.connectors.registry import connector_named
 from rainband.editor import starters, wording
 from rainband.editor.connector_forms import OPTION, connector_forms
-from rainband.editor.edits import Add, Connect, Delete, Fill, Rename, Type
+from rainband.editor.edits import Add, Connect, Delete, FieldRefused, Fill, Rename, Type
 from rainband.editor.fields import Column
 from rainband.editor.flow import Flow
 from rainband.editor.folder import Folder
@@ -182,8 +182,26 @@ def test_a_half_filled_form_stays_in_the_text_and_a_result_is_named_after_its_co
     assert Flow(text).steps["filtered"].form[1]["conditions"] == [condition]
 
 
+@pytest.mark.parametrize(
+    ("kind", "values", "field"),
+    [
+        ("window", {"window": "hopping", "size": "1.5 minutes", "by": ["a"]}, "size"),
+        ("window", {"step": "x", "window": "hopping", "size": "2 minutes"}, "step"),
+        ("window", {"size": "0.5 hours", "window": "hopping", "step": "x"}, "size"),
+        ("sql", {"query": "SELECT (a FROM t"}, "query"),
+        *[("top", {"count": count, "order": "lowest"}, "count") for count in ("0", "-1", "2.5")],
+    ],
+)
+def test_a_refusal_names_its_field(kind, values, field):
+    text, name = Add(kind, after="t", columns=COLUMNS).apply(Flow(SOURCE))
+    with pytest.raises(FieldRefused) as refusal:
+        edited(text, Fill(name, values))
+    assert refusal.value.subcode == field
+
+
 def test_what_fits_no_form_is_free_sql():
     for query in [
+        "SELECT * FROM typo",
         "SELECT * FROM t WHERE n > 1 LIMIT 3",
         "SELECT DISTINCT a FROM t",
         "SELECT a, FROM",

@@ -126,6 +126,57 @@ def test_a_queue_asks_for_rows_and_a_step_for_what_is_not_chosen():
     assert sorted([row[1] for row in preview(text, samples={"t": ROWS})["merged"].rows]) == [1, 2, 4, 9]
 
 
+def condition(column, test, value):
+    return {"conditions": [{"column": column, "test": test, "value": value}]}
+
+
+def formula(name, expression):
+    return {"columns": [{"name": name, "expression": expression}]}
+
+
+@pytest.mark.parametrize(
+    ("kind", "values", "field", "says"),
+    [
+        ("filter", condition("n", "is above", "0,5"), "conditions", "every sample row: the column n is a number, but"),
+        ("filter", condition("n", "contains", "5"), "conditions", "is for text, but the column n is a number"),
+        ("filter", condition("ts", "is above", "5"), "conditions", "the column ts is a time, but '5' is not"),
+        ("filter", condition("n", "is", ""), "conditions", "the value has not been entered yet"),
+        ("total", {"results": [{"function": "sum", "column": "k"}]}, "results", "needs numbers, but the column k"),
+        ("total", {"by": ["gone"]}, "by", "the input t has no column gone"),
+        ("split", {"column": "k", "separator": ""}, "separator", "is text, which needs a separator"),
+        ("compute", formula("m", "n *"), "columns", "the formula `n *` is incomplete"),
+        ("compute", formula("m", "k * 2"), "columns", "in the formula of m: `*` does not work on"),
+        ("compute", formula("N", "2 * n"), "columns", "there already is a column N"),
+        ("join", {}, "other", "the input has not been chosen yet"),
+        ("sink", {"option.url": "out.db"}, "option.url", "not the address of a SQLite file"),
+    ],
+)
+def test_a_mistake_names_its_field_and_its_fix(kind, values, field, says):
+    text, name = Add(kind, "sqlite" * (kind == "sink"), after="t").apply(Flow(TIMED))
+    error = preview(Fill(name, values).apply(Flow(text))[0], samples={"t": ROWS})[name].error
+    assert error.field == field
+    assert says in error.message
+    assert error.fix
+
+
+def test_a_step_that_rejects_only_some_rows_has_no_error_even_if_none_pass():
+    steps = preview(f"{TIMED}SELECT * FROM t WHERE k::INT > 5", samples={"t": [*ROWS, ["1", 1, None]]})
+    assert (steps["result"].error, steps["result"].count, len(steps["result"].bad)) == (None, 0, 3)
+
+
+def test_an_unclosed_quote_is_reported_where_it_begins():
+    steps = preview("CREATE VIEW a AS SELECT 'x AS k;\nCREATE VIEW b AS SELECT 'y', 'z' FROM a;")
+    assert (steps["a"].error.line, steps["a"].error.column) == (1, 25)
+
+
+def test_a_syntax_error_in_a_module_is_reported_once_at_its_step(folder, monkeypatch):
+    (folder / "unparsed_steps.py").write_text("def transform(n: int) -> int\n    return n\n")
+    monkeypatch.syspath_prepend(folder)
+    steps = preview(Add("python", after="t", module="unparsed_steps").apply(Flow(TIMED))[0], samples={"t": ROWS})
+    assert list(steps) == ["t", "python"]
+    assert (steps["python"].error.field, steps["python"].error.fix) == ("module", "Correct the module's code")
+
+
 def test_wrong_arguments_of_a_function_are_explained_with_its_signature(folder, monkeypatch):
     (folder / "previewed_steps.py").write_text("def twice(n: int) -> int:\n    return 2 * n\n")
     monkeypatch.syspath_prepend(folder)

@@ -1,6 +1,6 @@
 """How a text differs from the one that runs."""
 
-from rainband.editor.running import differences
+from rainband.editor.running import NEW_PLACE, differences
 
 RUNNING = """SET parallelism = 1;
 CREATE TABLE a WITH (connector = 'file', path = 'a.csv');
@@ -25,8 +25,9 @@ def test_a_rename_and_a_setting_are_differences():
     assert {one.name: one.how for one in found} == {"": "changed", "u": "added", "b": "changed", "v": "removed"}
 
 
-def test_another_key_for_the_same_table_is_noted():
+def test_another_key_for_the_same_table_is_noted_and_so_is_another_table():
     sink = "CREATE TABLE o (PRIMARY KEY ({})) WITH (connector = 'sqlite', url = 'sqlite:///o'{}); INSERT INTO o FROM t;"
     changes = [("a, b, c", ""), ("b, a", ""), ("c", ", table = 'new'")]
     notes = [differences(sink.format("a, b", ""), sink.format(*change))[0].note for change in changes]
-    assert [note.partition(", even")[0] for note in notes] == ["Its table keeps the key (a, b)", "", ""]
+    assert [note.partition(", even")[0] for note in notes] == ["Its table keeps the key (a, b)", "", NEW_PLACE]
+    assert differences(sink.format("a", ""), sink.format("a", ", table = 'o'"))[0].note == ""
