@@ -275,7 +275,7 @@ def test_a_change_starts_over_and_is_rolled_back(shop):
     user.click("Canvas")
     user.click("Deploy")
     browser.until_text("state of totals refused")
-    assert "output-" not in shop.dialog()
+    assert [word for word in ("output-", "partial", "HUGEINT", "bolt") if word in shop.dialog()] == []
     shop.look("refused")
     user.click(selector="[name=start-over]")
     user.click(selector="[name=empty]")

@@ -106,6 +106,9 @@ def test_opening_and_saving_changes_no_byte(tmp_path):
         changed = folder.save("flow", typed + " ", opened.version, overwrite=False)
         folder.save("flow", typed, changed.version, overwrite=False)
         assert (tmp_path / "flow.sql").read_bytes() == data
+    (tmp_path / "flow.sql").write_bytes("-- café".encode("cp1252"))
+    with pytest.raises(UsageError, match="is not UTF-8"):
+        folder.open("flow")
 
 
 @pytest.mark.slow
