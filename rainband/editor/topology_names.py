@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import re
+import threading
 from collections.abc import Callable
+from contextlib import suppress
 from hashlib import sha256
 
 import msgspec
@@ -34,6 +36,7 @@ class TopologyNames:
 
     def __init__(self, folder: Folder) -> None:
         self.folder = folder
+        self._lock = threading.Lock()
 
     def find(self, flow: str, read_script: ReadScript) -> str:
         """Return the name of the flow's topology, which need not exist yet. Raises what `read_script` raises."""
@@ -47,13 +50,16 @@ class TopologyNames:
         owner = short_name
         if set(rivals) - {short_name} and (script := read_script(short_name)) is not None:
             owner = min(rivals, key=lambda rival: self._rank(rival, script))
+            with suppress(Refused):  # a folder that cannot be written cannot get a new rival either
+                self.record(owner, short_name)
         return short_name if flow == owner else make_unique_name(flow)
 
     def record(self, flow: str, topology: str) -> None:
-        recorded = self._read()
-        if flow not in recorded:
-            document = msgspec.json.encode({**recorded, flow: topology})
-            self.folder.write(self.folder.inside(RECORD), msgspec.json.format(document) + b"\n")
+        with self._lock:
+            recorded = self._read()
+            if flow not in recorded:
+                document = msgspec.json.encode({**recorded, flow: topology})
+                self.folder.write(self.folder.inside(RECORD), msgspec.json.format(document) + b"\n")
 
     def _rank(self, flow: str, script: str) -> tuple[int, float]:
         """The number of steps that differ from `script`, and then the age of the file."""

@@ -41,6 +41,8 @@ def test_a_flow_that_runs_under_a_shortened_name_keeps_it_also_after_an_edit(nam
     found = {flow: names.find(flow, cluster.get) for flow in ("my flow", "my  flow", "my-flow")}
     assert found["my flow"] == "my-flow"
     assert len(set(found.values())) == 3
+    save(names, "my   flow", running)
+    assert names.find("my flow", cluster.get) == "my-flow"
 
 
 def test_a_plain_name_needs_no_cluster(names):
