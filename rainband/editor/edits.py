@@ -209,6 +209,10 @@ class Rename(Edit, frozen=True):
         splices = [(one.name.start, one.name.end, name_of(name)) for one in step.statements if one.name]
         for reader in step.readers:
             splices += _redirected(reader, step, name)
+        for other in flow.steps.values():
+            for token in other.options.get("after", ()):
+                if token.kind == "string" and token.value.lower() == step.name.lower():
+                    splices.append((token.start, token.end, text_of(name)))
         connector = usable_connector(step.connector)
         kept = [connector.named, "state_name" * self.is_running] if connector else []
         if added := [

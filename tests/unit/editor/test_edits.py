@@ -202,6 +202,11 @@ def test_a_refusal_names_its_field(kind, values, field):
     assert refusal.value.subcode == field
 
 
+def test_a_rename_follows_the_option_after():
+    live = "CREATE TABLE live (a TEXT) WITH (connector = 'kafka', servers = 'broker:9092', after = '{}');"
+    assert edited(SOURCE + live.format("t"), Rename("t", "history")).endswith(live.format("history"))
+
+
 def test_what_fits_no_form_is_free_sql():
     for query in [
         "SELECT * FROM typo",
