@@ -13,6 +13,8 @@ from rainband.state.timers import Alarms, Lookahead, Timers
 from rainband.topology.tuples import Tuple
 from rainband.worker.bolts.keys import KeySelector
 
+FEW_TUPLES = 100  # so many are cheap to review whenever something is due
+
 
 class TimerOrder:
     """The rule for a bolt behind several sources. They overtake each other, so all tuples wait for the watermark."""
@@ -31,7 +33,7 @@ class TimerOrder:
     def remove_waiting(self, tup: Tuple) -> None:
         """A tuple stops waiting."""
 
-    def begin_review(self, waiting: int) -> bool:
+    def begin_review(self, waiting: int, has_due: bool) -> bool:
         """Whether to check now which of the `waiting` tuples need not wait for the watermark any more."""
         return False
 
@@ -66,9 +68,10 @@ class KeyTimerOrder(TimerOrder):
         if left > 0:
             self.waiting_by_key[key] = left
 
-    def begin_review(self, waiting: int) -> bool:
-        """Without reviews, a busy key would never catch up. Each is paid for by as many new tuples as it looks at."""
-        if self.added_since_review < waiting:
+    def begin_review(self, waiting: int, has_due: bool) -> bool:
+        """Without reviews, a busy key would never catch up. A large one is paid for by as many new tuples."""
+        is_cheap = has_due and waiting <= FEW_TUPLES
+        if not is_cheap and self.added_since_review < waiting:
             return False
         self.added_since_review = 0
         return True

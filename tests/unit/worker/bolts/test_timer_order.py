@@ -5,7 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from rainband import State, StatefulBolt, TopologyBuilder, complete_topology, drive_topology
+from kit.bench import Bench
+from rainband import Spout, State, StatefulBolt, TopologyBuilder, complete_topology, drive_topology
 from rainband.sources import IterableSpout
 
 WORLD = SimpleNamespace(failures=set())
@@ -108,3 +109,38 @@ def test_a_busy_key_catches_up_once_its_timer_has_fired():
         job.send("beats-0", *[["pump", at] for at in times])
         assert job.emitted("watchdog") == [("pump", 0)]
         assert job.emitted("watchdog", "beats") == [("pump", at) for at in times]
+
+
+class FewBeats(Spout):
+    outputs = ("device", "at")
+    event_time = "at"
+
+    def open(self, context):
+        self.beats = [("valve", -55), ("pump", 0), ("pump", 100)]
+
+    def next_tuple(self):
+        if self.beats:
+            self.emit(self.beats.pop(0), message_id=None)
+
+
+def test_a_tuple_stays_behind_its_timer_if_the_watermark_moves_twice_before_the_task_runs():
+    builder = TopologyBuilder("beats")
+    builder.set_spout("beats", FewBeats())
+    builder.set_bolt("watchdog", PatientWatchdog()).fields_grouping("beats", ["device"])
+    bench = Bench(builder.create_topology(), 1)
+    (worker,) = bench.alive.values()
+    (watchdog,) = worker.wiring.local_bolts.values()
+    time = watchdog.runner.processor.time
+    bench.run(lambda: bool(time.ordered))
+    for watermark in 10.0, 120.0:  # the first passes only the valve's timer, and starts a review
+        time.advance(watermark, 100.0)
+    bench.run(lambda: not time.ordered)
+    assert bench.total("watchdog", "emitted") == 5  # three beats, and the silence of each device
+    assert bench.total("watchdog", "executed") == 3
+
+
+def test_a_tuple_of_a_trickle_waits_no_longer_than_the_timer_before_it():
+    with drive_topology(build(PatientWatchdog(), [])) as job:
+        for at in 0, 100, 110, 120, 665:
+            job.send("beats-0", ["pump", at])
+        assert job.emitted("watchdog", "beats") == [("pump", at) for at in (0, 100, 110, 120)]
