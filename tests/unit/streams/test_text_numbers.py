@@ -63,6 +63,7 @@ def test_a_bolt_replaces_a_bad_first_value():
         (["9", "1,234", "12"], "may mark decimals or thousands"),
         ([9, "offline", 12], "not supported"),
         (["2026-03-01", 0, "2026-03-02"], "not supported"),
+        (["order-0012", 0, "order-0013"], "not supported"),
     ],
 )
 def test_only_the_odd_value_is_dead_lettered(values, reason):
