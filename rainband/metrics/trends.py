@@ -101,6 +101,7 @@ class Lately:
     wall: float = 0.0
     rows_before: Mapping[str, int] = field(default_factory=dict)  # all rows among which those were given up
     awaits_first_run: bool = False  # see `TopologySummary`
+    is_rescaling: bool = False  # a rebalance has replaced its workers less than STUCK_S ago
 
     def of(self, component: str) -> Trend:
         return self.trends.get(component) or Trend()

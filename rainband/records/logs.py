@@ -11,7 +11,7 @@ class LogQuery(Record, frozen=True):
     """Asks for the newest `lines` entries of topology `name`. If `name` was submitted repeatedly, the last run counts;
     to search an earlier one, give its topology id.
 
-    The other fields narrow the search. `text` must occur in the entry, in upper or lower case. `level` (such as
+    The other fields narrow the search. `text` must occur in the entry or its level, in any case. `level` (such as
     WARNING) is the lowest to include. `component` and `task` exclude entries that name another one. `places` are the
     workers to search, as "host:port"; () means all.
     """

@@ -187,4 +187,4 @@ def is_wanted(entry: LogEntry, query: LogQuery) -> bool:
         return False
     if query.level and LEVELS.get(entry.level, -1) < LEVELS.get(query.level.upper(), 0):
         return False
-    return bool(entry.text) and query.text.lower() in entry.text.lower()
+    return bool(entry.text) and query.text.lower() in f"{entry.level} {entry.text}".lstrip().lower()

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from kit import scaled_jobs
+from kit import renamed_shop, scaled_jobs
 from kit.browser import Browser, chromium
 from kit.editing import User
 from kit.own_network import own_network
@@ -16,6 +16,7 @@ from rainband.config.settings import Config
 from rainband.local.cluster import LocalCluster
 from rainband.sinks import FileSink
 from rainband.streams import StreamBuilder
+from rainband.topology.plan import Plan
 from rainband.ui.server import PageServer
 
 shop, sales, mistaken = project_module("shop"), project_module("sales"), project_module("mistaken")
@@ -45,7 +46,7 @@ DRAW_A_LARGE_GRAPH = """(async () => {
   document.getElementById("page").hidden = true;
   const page = new TopologyPage({ name: "shop" }, () => render(main, page.view()));
   page.close();
-  Object.assign(page, { followed: now.topology_id, plan: { components: {}, edges, steps: [] }, isPlanKnown: true });
+  Object.assign(page, { follow: () => {}, plan: { components: {}, edges, steps: [] }, isPlanKnown: true });
   page.stream.take({ ...now, components, edges: [] });
 })()"""
 SHOW_LARGE_IDS = """(async () => {
@@ -91,6 +92,17 @@ def browser(server: PageServer, address: str) -> Iterator[Browser]:
         yield made
         assert made.console == []
         assert [url for url in made.requests if not url.startswith(address)] == []
+
+
+def enter_executors(user, component, executors):
+    field = user.element(f'input[name="of {component}"]')
+    user.browser.run(f"{field}.select()")
+    user.browser.type(str(executors))
+
+
+def forget_refusals(browser, status):
+    """Chromium logs each answer with an error status."""
+    browser.console[:] = [line for line in browser.console if f"status of {status}" not in line]
 
 
 def test_whoever_opens_the_page_reads_what_limits_the_topology(address: str, browser: Browser) -> None:
@@ -197,22 +209,76 @@ def test_an_order_is_confirmed_and_then_carried_out(address: str, browser: Brows
 def test_one_number_is_previewed_and_then_rescales(address, browser, cluster, tmp_path):
     scaled_jobs.write_orders(tmp_path)
     builder = StreamBuilder("firsts")
-    rows = builder.source(scaled_jobs.spout(tmp_path), name="rows")
+    rows = builder.source(scaled_jobs.spout(tmp_path), name="rows").map(dict, name="parse")
     rows.key_by("user").first(name="first").write(FileSink(tmp_path / "out"), name="out")
     running = cluster.submit(builder.create_topology())
     running.wait_drained(120)
     browser.open(f"{address}#/topology/firsts/")
     user = User(browser)
     browser.run(f"{user.element('button', 'Rebalance')}.click()")
+    enter_executors(user, "parse", 2)
+    user.click(selector="dialog .sure")
+    browser.until_text("Firsts cannot be rebalanced")
+    forget_refusals(browser, 409)
     browser.run(f"{user.element('input[name=parallelism]')}.focus()")
     browser.type("2")
     for expected in ("rainband rebalance firsts -p 2", "first; out", "'first' needs the files in order"):
         browser.until_text(expected)
     browser.run("document.querySelector('dialog .sure').click()")
-    now = running.wait_until(lambda now: now.workers_running == 2, 120)
+    findings = []
+    now = running.wait_until(lambda now: findings.extend(now.health.findings) or now.workers_running == 2, 120)
+    assert {one.verdict for one in findings if one.kind == "missing_workers"} == {"healthy"}
     assert [now.components[name].tasks for name in ("rows", "first", "out")] == [1, 2, 2]
     browser.open(address)  # or the page would ask for a topology that is gone
     running.kill(wait_s=0)
+
+
+def test_the_dialogs_do_what_they_say(address, browser, cluster, tmp_path):
+    scaled_jobs.write_orders(tmp_path)
+    running = cluster.submit(renamed_shop.topology(tmp_path, renamed_shop.Sold()))
+    running.wait_drained(120)
+    cents = running.state("count", "u1")["cents"]
+    cluster.submit(renamed_shop.topology(tmp_path, renamed_shop.Units()), replace=True, drop_state=["count.sold"])
+    running.wait_running(120)
+    running.deactivate()
+    user = User(browser)
+    browser.open(f"{address}#/versions/renamed/1")
+    user.click("In a terminal")
+    browser.until_text("Use --drop-state count.units")
+    user.click("Drop its state")
+    browser.until_text("--to 1 --drop-state count.units --inactive")
+    user.click("Roll back")
+    browser.until_text("Rolled back to version 1")
+    assert (running.summary().status, running.state("count", "u1")) == ("INACTIVE", {"cents": cents})
+
+    running.rollback(1, with_state=True, active=True)
+    user.click("Live")
+    user.click("Accept tables")
+    browser.until_text("rainband activate renamed --accept-tables")
+    user.click(selector="dialog .sure")
+    running.wait_until(lambda now: now.status == "ACTIVE" and now.health.verdict == "healthy", 120)
+
+    for executors in 3, 1:
+        user.click("Rebalance")
+        enter_executors(user, "audit", executors)
+        browser.run(f"button = {user.element('dialog .sure')}; button.click(); button.click()")
+        browser.until_true("!document.querySelector('dialog')")
+        running.wait_until(lambda now: now.status == "ACTIVE", 120)
+        assert Plan.decode(running.summary().plan).components["audit"].executors == executors
+    assert len([url for url in browser.requests if url.endswith("/renamed/rebalance")]) == 2
+
+    user.click("Kill")
+    user.click(selector="dialog .sure")
+    browser.until_text("Version 4 was killed")
+    assert not browser.run("!!document.querySelector('.problem, .actions')")
+    user.click("Settings")
+    browser.until_true("!!document.querySelector('[href^=\"#/settings\"][aria-current]')")
+    browser.until_text("Roll back to run it again")
+    browser.open(f"{address}#/topology/100%/")
+    browser.until_text("No topology is named '100%'")
+    browser.open(f"{address}#/")
+    browser.until_text("Nimbus keeps it until")
+    forget_refusals(browser, 404)
 
 
 def test_event_time_state_and_checkpoints_are_shown(address: str, browser: Browser, cluster: LocalCluster) -> None:

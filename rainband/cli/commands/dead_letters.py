@@ -159,12 +159,25 @@ def advice_for_all(running: Running, component: str | None) -> list[str]:
     ]
 
 
+def list_other_bolts(statistics: Statistics, component: str | None) -> list[str]:
+    """Return the bolts besides `component` that a replay of its letters may reach in a stateless topology."""
+    reached: set[str] = set()
+    for name, spout in statistics.components.items():
+        if component in (None, name, *spout.replays_reach):
+            reached.update(spout.replays_reach)
+    return sorted(reached - {component})
+
+
 def replay_letters(running: Running, component: str | None, yes: bool, as_json: bool, out_of_order: bool) -> int:
-    """Replay, and ask first if old rows could be late or replace newer ones. Returns the exit code."""
+    """Replay, and ask first if old rows could be late, be repeated or replace newer ones. Returns the exit code."""
     statistics = running.statistics()
     repair = statistics.window_repair
     chosen = [part for name, part in statistics.components.items() if component in (None, name)]
     warnings = []
+    if reached := list_other_bolts(statistics, component):
+        names = ", ".join(map(repr, reached))
+        warnings.append(f"the spout emits the rows again, so they may be processed a second time by {names}")
+        print_note(f"warning: {warnings[-1]}")
     # A row that is late for its own component stays a dead letter, so only the bolts below it need a warning.
     if late_for := sorted({name for source in chosen for name in source.replays_late_for if name != source.component}):
         names = ", ".join(map(repr, late_for))
@@ -175,9 +188,9 @@ def replay_letters(running: Running, component: str | None, yes: bool, as_json: 
         print_note(f"warning: {warnings[-1]}")
         if repair is not None:
             print_note(labelled(repair.advice, statistics))
-        if not (yes or as_json) and sys.stdin.isatty() and not click.confirm("Replay them?"):
-            print_text("nothing was replayed")
-            return 0
+    if warnings and not (yes or as_json) and sys.stdin.isatty() and not click.confirm("Replay them?"):
+        print_text("nothing was replayed")
+        return 0
     try:
         done = running.replay_dead_letters(component=component, force=yes, out_of_order=out_of_order)
     except NeedsConsent as question:

@@ -54,11 +54,12 @@ export function bytes(value) {
 
 export const clock = (unix) => new Date(unix * 1000).toLocaleTimeString("en-GB");
 
+const day = (unix) => new Date(unix * 1000).toLocaleDateString("en-GB", { day: "numeric", month: "short" });
+
+export const dateAndClock = (unix) => `${day(unix)} ${clock(unix)}`;
+
 /** The time, with the date unless it is today. */
-export function dayAndClock(unix) {
-  const day = (date) => date.toLocaleDateString("en-GB", { day: "numeric", month: "short" });
-  return day(new Date(unix * 1000)) === day(new Date()) ? clock(unix) : `${day(new Date(unix * 1000))} ${clock(unix)}`;
-}
+export const dayAndClock = (unix) => (day(unix) === day(Date.now() / 1000) ? clock(unix) : dateAndClock(unix));
 
 /** 1 task, 4 tasks. */
 export const count = (value, noun) => number(value) + SPACE + noun + (value === 1 ? "" : "s");

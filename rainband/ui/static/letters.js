@@ -24,12 +24,19 @@ export class LettersPage {
     this.stream.close();
   }
 
-  /** The letters that the page is set to. They are not polled, because a list that moves cannot be read. */
+  /**
+   * The letters that the page is set to. They are not polled, because a list that moves cannot be read. But new ones
+   * show up in an empty list, and after a replay, whose rows may fail again.
+   */
   letters(late) {
     const body = { late, limit: SHOWN, newest: this.newest, by_error: !late && this.order === "error" };
     if (this.component) body.component = this.component;
-    if (JSON.stringify(this.list?.body) !== JSON.stringify(body)) {
-      this.list = new Requested(`${this.stream.path}/dead-letters`, this.draw, body);
+    const total = this.stream.now?.[late ? "late" : "dead_letters"];
+    const isOutdated = total !== this.listedTotal && !this.list?.busy && (this.hasReplayed || !this.list?.found?.kept);
+    const isOther = JSON.stringify(this.list?.body) !== JSON.stringify(body);
+    if (isOther) this.list = new Requested(`${this.stream.path}/dead-letters`, this.draw, body);
+    if (isOther || isOutdated) {
+      this.listedTotal = total;
       this.list.request();
     }
     return this.list;
@@ -53,12 +60,26 @@ export class LettersPage {
       h("div", { class: "seek" }, h("nav", { class: "tabs", "aria-label": "Kind of rows" }, kind("Dead letters", false), kind("Late rows", true)),
         h("label", null, "Component ", h("select", { onchange: choose }, h("option", { value: "" }, "all"), Object.keys(now?.components ?? {}).map((name) => h("option", { key: name, value: name }, labelOf(now.labels, name))))),
         h("label", null, "Order ", h("select", { name: "order", onchange: sort }, orders)),
-        h("button", { type: "button", disabled: busy, onclick: () => this.list.request() }, "Refresh"),
-        !late && h("button", { type: "button", class: "replay", disabled: !found?.kept, onclick: () => this.ask({}) }, "Replay"),
+        h("button", { type: "button", disabled: busy, onclick: () => { this.hasReplayed = false; this.list.request(); } }, "Refresh"),
+        !late && h("button", { type: "button", class: "replay", disabled: !found?.kept, onclick: () => this.askToReplay() }, "Replay"),
         !late && h("button", { type: "button", class: "discard danger", disabled: !found?.kept, onclick: () => this.askToDiscard(null) }, "Discard all")),
       failed && problem(failed), this.done && !late && h("p", { key: "done", class: "advice", role: "status" }, this.done), late && now && latenessAdvice(now),
       found && [h("p", { class: "none" }, factsOf(found, now, late, this.newest)), list()],
-      this.asked && this.dialog(found), this.discarding && this.discardDialog());
+      this.asked && this.dialog(), this.discarding && this.discardDialog());
+  }
+
+  askToReplay() {
+    this.stored = new Requested(`${this.stream.path}/dead-letters`, this.draw, { limit: 0, ...(this.component && { component: this.component }) });
+    this.countedFor = null;
+    this.ask({});
+  }
+
+  /** Counts the letters for the dialog again whenever the statistics show that some have come or gone. */
+  recount() {
+    const totals = Object.values(this.stream.now?.components ?? {}).flatMap((one) => [one.dead_letters, one.stored_dead_letters]).join();
+    if (totals === this.countedFor || this.stored.busy) return;
+    this.countedFor = totals;
+    this.stored.request();
   }
 
   ask(asked) {
@@ -66,32 +87,50 @@ export class LettersPage {
     this.draw();
   }
 
-  dialog(found) {
-    const { warning, failed, busy } = this.asked;
+  /** The number of letters that a replay would take now, or undefined until it is known. */
+  get replayable() {
+    const { found } = this.stored;
+    return found ? found.kept - found.evicted : undefined;
+  }
+
+  dialog() {
+    this.recount();
+    const { warning, failed = this.stored.failed, busy, size = this.replayable } = this.asked;
+    const others = otherBolts(this.stream.now, this.component);
+    const names = (components) => components.map((name) => `\`${name}\``).join(", ");
     const chosen = Object.values(this.stream.now?.components ?? {}).filter((one) => !this.component || one.component === this.component);
     const lateFor = [...new Set(chosen.flatMap((one) => one.replays_late_for.filter((name) => name !== one.component)))];
     const repair = this.stream.now?.window_repair;
     const mayBeLate = chosen.some((one) => one.replays_late_for.includes(one.component));
     return h("dialog", { key: "replay", ref: (element) => element.showModal(), onclose: () => this.ask(null), "aria-label": "Replay dead letters" },
-      h("h2", null, `Replay ${count(found?.kept ?? 0, "dead letter")}`),
-      h("p", null, "Each row is sent once to the component that dead-lettered it. Deploy your fix first: a row that fails again becomes a new dead letter."),
-      lateFor.length > 0 && h("p", { class: "advice" }, words(`Rows behind the watermark will be late for ${lateFor.map((name) => `\`${name}\``).join(", ")}. They are then stored as late rows, which cannot be replayed.`, null, null, this.stream.now.labels)),
+      h("h2", null, `Replay ${size === undefined ? "dead letters" : count(size, "dead letter")}`),
+      h("p", null, others.length > 0 ? "The spout emits each row again." : "Each row is sent once to the component that dead-lettered it.", " Deploy your fix first: a row that fails again becomes a new dead letter."),
+      others.length > 0 && h("p", { class: "advice" }, words(`This topology has no state, so a row may be processed a second time by ${names(others)}.`, null, null, this.stream.now.labels)),
+      lateFor.length > 0 && h("p", { class: "advice" }, words(`Rows behind the watermark will be late for ${names(lateFor)}. They are then stored as late rows, which cannot be replayed.`, null, null, this.stream.now.labels)),
       (mayBeLate || lateFor.length > 0) && repair && cureOf(this.stream.now, { cure: repair.advice, rollback_to: repair.rollback_to, rollback_with_state: true }),
       mayBeLate && h("label", { class: "choice" }, h("input", { type: "checkbox", name: "out-of-order", checked: this.outOfOrder, disabled: !!busy, onchange: () => { this.outOfOrder = !this.outOfOrder; this.draw(); } }),
         h("span", null, h("strong", null, "Process late rows out of order"), h("small", null, "Only for bolts with in_order. Otherwise, a row that is late for its component stays a dead letter."))),
       h("p", { class: "facts" }, "In a terminal: ", h("code", null, `rainband dead-letters ${this.name}${this.component && ` --component ${this.component}`} --replay${this.outOfOrder ? " --out-of-order" : ""}`)),
+      busy && h("p", { key: "busy", role: "status" }, this.progress()),
       failed ? problem(failed) : warning && problem({ message: warning, fix: "" }),
-      h("footer", null, h("button", { type: "button", onclick: () => this.ask(null) }, "Cancel"),
+      h("footer", null, h("button", { type: "button", onclick: () => this.ask(null) }, busy ? "Close" : "Cancel"),
         h("button", { type: "button", class: warning ? "sure danger" : "sure", disabled: busy, onclick: () => this.replay(!!warning) }, warning ? "Replay anyway" : "Replay")));
   }
 
+  progress() {
+    const retrying = this.stream.now?.retrying;
+    const stored = this.replayable === undefined ? "" : ` ${number(this.replayable)} still stored.`;
+    return `Replaying …${stored}${retrying ? ` ${count(retrying, "row")} waiting for a retry.` : ""} This continues even if you close the page.`;
+  }
+
   async replay(force) {
-    this.ask({ ...this.asked, busy: true });
+    if (this.asked.busy) return; // a button is disabled only with the next frame, which a double click can beat
+    this.ask({ warning: this.asked.warning, size: this.replayable, busy: true });
     try {
       const { replayed, left, reasons } = await tell(`${this.stream.path}/dead-letters/replay`, { force, out_of_order: this.outOfOrder, ...(this.component && { component: this.component }) });
-      this.done = `${count(replayed, "dead letter")} replayed${left ? `, ${number(left)} left: ${reasons.join("; ")}` : ""}.`;
+      this.done = `${count(replayed, "dead letter")} replayed${left ? `, ${number(left)} left: ${reasons.join("; ")}` : ""}. Rows that fail again return to this list after their retries.`;
+      Object.assign(this, { hasReplayed: true, list: null });
       this.ask(null);
-      this.list.request();
     } catch (error) {
       // The server asks first if old rows would replace newer ones in a keyed sink.
       this.ask(error.code === "needs_consent" ? { warning: error.message } : { failed: error });
@@ -127,22 +166,30 @@ export class LettersPage {
   }
 
   async discard(order) {
-    const { chosen, scope, stored } = this.discarding;
+    const { chosen, scope, stored, busy } = this.discarding;
+    if (busy) return;
     this.showDiscard({ chosen, scope, stored, busy: true });
     try {
       const { discarded } = await tell(`${this.stream.path}/dead-letters/discard`, order);
       this.done = `${count(discarded, "dead letter")} discarded.`;
+      this.list = null;
       this.showDiscard(null);
-      this.list.request();
     } catch (failed) {
       this.showDiscard({ chosen, scope, stored, failed });
     }
   }
 }
 
+/** The bolts besides `component` that a replay of its letters may reach in a stateless topology. */
+function otherBolts(now, component) {
+  const spouts = Object.values(now?.components ?? {}).filter((one) => ["", one.component, ...one.replays_reach].includes(component));
+  return [...new Set(spouts.flatMap((one) => one.replays_reach))].filter((name) => name !== component).sort();
+}
+
 function factsOf({ letters, groups, kept, evicted, silent }, now, late, newest) {
   const total = now && (late ? now.late : now.dead_letters);
   return [`${count(kept, late ? "late row" : "dead letter")} stored.`,
+    !late && now?.retrying > 0 && `${count(now.retrying, "row")} waiting for a retry.`,
     total > kept && `There have been ${number(total)} in total. The others are newer than this list, or no longer stored.`,
     !groups.length && letters.length < kept
       && `The ${newest ? "newest" : "oldest"} ${number(letters.length)} are shown.`,

@@ -2,7 +2,7 @@
 
 import { Actions } from "./actions.js";
 import { h } from "./dom.js";
-import { byName, clock, dayAndClock } from "./format.js";
+import { byName, dateAndClock, dayAndClock } from "./format.js";
 import { ask, poll } from "./live.js";
 import { labelOf, problem, tabs } from "./words.js";
 
@@ -66,10 +66,11 @@ export class LogsPage {
 
   lines() {
     const { lines, truncated, silent = [] } = this.found;
-    if (!lines.length) return h("p", { class: "none" }, "No matching log entries.");
-    return h("div", null, silent.length > 0 && h("p", { class: "facts" }, `No response yet from ${silent.join(", ")}.`),
+    const scope = this.runs.size > 0 && `This covers only ${this.wanted.run ? "one" : "the latest"} run. Choose another one under Run.`;
+    if (!lines.length) return h("p", { class: "none" }, "No matching log entries. ", scope);
+    return h("div", null, scope && h("p", { class: "facts" }, scope), silent.length > 0 && h("p", { class: "facts" }, `No response yet from ${silent.join(", ")}.`),
       truncated && h("p", { class: "facts" }, `Showing the latest ${lines.length} entries.`),
-      h("div", { class: "log", role: "log", tabindex: 0, paint: toEnd }, numbered(lines).map((entry) => line(entry, this.labels))));
+      h("div", { key: "log", class: "log", role: "log", tabindex: 0, paint: toEnd }, numbered(lines).map((entry) => line(entry, this.labels))));
   }
 }
 
@@ -96,5 +97,5 @@ function toEnd(element) {
 function line({ key, at, host, port, component, task, level, text }, labels) {
   const who = component ? `${labelOf(labels, component)}${task ? ` task ${task}` : ""}` : "";
   const [first, ...rest] = text.split("\n");
-  return h("div", { key, class: (level || "print").toLowerCase() }, h("time", null, clock(at)), h("span", { title: `${host}:${port}` }, who || `${host}:${port}`), h("pre", null, h("b", null, first), rest.length > 0 && `\n${rest.join("\n")}`));
+  return h("div", { key, class: (level || "print").toLowerCase() }, h("time", null, dateAndClock(at)), h("span", { title: `${host}:${port}` }, who || `${host}:${port}`), h("pre", null, h("b", null, level && `${level} `, first), rest.length > 0 && `\n${rest.join("\n")}`));
 }

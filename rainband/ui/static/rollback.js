@@ -4,17 +4,18 @@ import { h } from "./dom.js";
 import { dayAndClock } from "./format.js";
 import { Handover, review } from "./handover.js";
 import { ask, tell } from "./live.js";
-import { labelOf, problem } from "./words.js";
+import { labelOf, problem, sentence } from "./words.js";
 
 export class Rollback {
   /** `ended(done)` is called when the dialog closes, with whether the earlier `version` runs. `killed` is the last version, if it was killed. */
   constructor(name, version, draw, ended, withState = false, killed = null) {
-    Object.assign(this, { name, version, draw, ended, path: `/api/topologies/${encodeURIComponent(name)}`, withState, inactive: false, force: false, isKilled: !!killed, undoesKill: killed?.number === version.number });
+    Object.assign(this, { name, version, draw, ended, path: `/api/topologies/${encodeURIComponent(name)}`, withState, inactive: null, force: false, isKilled: !!killed, undoesKill: killed?.number === version.number });
     this.handover = new Handover(() => this.check());
     this.check();
   }
 
   async attempt(busy, action) {
+    if (this.busy) return; // a button is disabled only with the next frame, which a double click can beat
     Object.assign(this, { busy, failed: null });
     this.draw();
     await action().catch((error) => { this.failed = error; });
@@ -30,12 +31,13 @@ export class Rollback {
   check() {
     return this.attempt("Checking what a rollback would do …", async () => {
       [this.found, this.now] = await Promise.all([tell(`${this.path}/rollback/dry-run`, this.trial), this.isKilled ? { components: {} } : ask(this.path)]);
+      this.inactive ??= this.found.is_paused;
     });
   }
 
   send() {
     return this.attempt("Rolling back. This continues even if you close the page …", async () => {
-      await tell(`${this.path}/rollback`, { ...this.trial, active: !this.inactive });
+      await tell(`${this.path}/rollback`, { ...this.trial, active: this.inactive === null ? null : !this.inactive });
       this.ended(true);
     });
   }
@@ -54,10 +56,20 @@ export class Rollback {
     sinks.length > 0 && h("p", { key: "twice", class: "finding degraded" }, `These sinks have no key, so they will get duplicates: ${names(sinks)}.`)];
   }
 
+  /** The equivalent command. While that would be refused, the server's advice on its options takes its place. */
+  command() {
+    const { name, version, withState, inactive, found } = this;
+    const fixes = new Set(found?.components.filter(({ result, fix }) => result === "refused" && fix).map(({ fix }) => fix));
+    if (fixes.size > 0) return [h("p", null, h("code", null, `rainband rollback ${name} --to ${version.number}`), " needs more options:"), [...fixes].map((fix) => h("p", null, sentence(fix)))];
+    const options = withState ? ` --with-state${this.force ? " --force" : ""}` : this.handover.options;
+    const resume = found?.is_paused && !inactive ? ` && rainband activate ${name}` : "";
+    return h("code", null, `rainband rollback ${name} --to ${version.number}${options}${inactive ? " --inactive" : ""}${resume}`);
+  }
+
   view() {
-    const { version, found, failed, busy, withState, inactive } = this;
+    const { version, found, failed, busy, withState } = this;
     const choice = (field, text, help) => h("label", { key: field, class: "choice" },
-      h("input", { type: "checkbox", name: field, checked: this[field], disabled: !!busy, onchange: () => { this[field] = !this[field]; if (field !== "inactive") { this.found = null; this.check(); } else this.draw(); } }), h("span", null, h("strong", null, text), h("small", null, help)));
+      h("input", { type: "checkbox", name: field, checked: !!this[field], disabled: !!busy, onchange: () => { this[field] = !this[field]; if (field !== "inactive") { this.found = null; this.check(); } else this.draw(); } }), h("span", null, h("strong", null, text), h("small", null, help)));
     return h("dialog", { key: "rollback", class: "wide", ref: (element) => element.showModal(), onclose: () => this.ended(false), "aria-label": "Roll back" },
       h("h2", null, `Roll back to version ${version.number}`),
       h("p", null, `It ran from ${dayAndClock(version.started_at)} to ${dayAndClock(version.ended_at)}. ${this.undoesKill ? "It continues where it was killed." : "Another rollback undoes this one."}`),
@@ -65,8 +77,7 @@ export class Rollback {
       !this.undoesKill && choice("withState", "Restore its state", "Resume from that version's final state and source positions. Later rows are reprocessed, so sinks write their results again. Writes and deletes by later versions are not undone."),
       withState && this.warnings(), withState && (this.force || this.losesRows) && choice("force", "Lose the rows since then", "Their source has forgotten them, so they cannot be read again."),
       choice("inactive", "Leave it paused", "No rows are read until you start it."), failed && problem(failed),
-      h("details", { key: "command" }, h("summary", null, "In a terminal"),
-        h("code", null, `rainband rollback ${this.name} --to ${version.number}${withState ? ` --with-state${this.force ? " --force" : ""}` : this.handover.options}${inactive ? " --inactive" : ""}`)),
+      h("details", { key: "command" }, h("summary", null, "In a terminal"), this.command()),
       h("footer", { key: "footer" }, h("button", { type: "button", onclick: () => this.ended(false) }, "Cancel"),
         h("button", { type: "button", class: "sure danger", disabled: !!busy || (withState ? this.losesRows : !!found?.refused), onclick: () => this.send() }, "Roll back")));
   }

@@ -1,7 +1,8 @@
 // All topologies, each with its health and its limit.
 
 import { h } from "./dom.js";
-import { dayAndClock, duration, latency, number, rate } from "./format.js";
+import { duration, latency, number, rate } from "./format.js";
+import { describeKill, killedStatus } from "./killed.js";
 import { poll } from "./live.js";
 import { ackTerms, linkOf, ofAllVersions, problem, status, verdict, words } from "./words.js";
 
@@ -35,11 +36,8 @@ function nothing() {
     h("p", null, "Submit one and it will appear here:"), h("pre", null, "rainband submit word_count.py"));
 }
 
-function killedRow({ name, version, killed_at: killedAt, kept_until: keptUntil, only_copy_of: onlyCopyOf }) {
-  const kept = onlyCopyOf ? `Nimbus keeps the only copy of its ${onlyCopyOf}.` : `Nimbus keeps it until ${dayAndClock(keptUntil)}.`;
-  return h("li", { key: name },
-    h("h2", null, h("a", { href: `#/versions/${encodeURIComponent(name)}/` }, name), h("span", { class: "status killed" }, "killed")),
-    h("p", null, `Version ${version} was killed at ${dayAndClock(killedAt)}. ${kept} Roll back to run it again.`));
+function killedRow(killed) {
+  return h("li", { key: killed.name }, h("h2", null, h("a", { href: linkOf(killed.name) }, killed.name), killedStatus()), h("p", null, describeKill(killed)));
 }
 
 function row(one) {

@@ -10,6 +10,7 @@ import { originOf } from "./extension.js";
 import { byName, bytes, count, duration, latency, number, rate, share } from "./format.js";
 import { graph } from "./graph.js";
 import { lettersOf, sentences, verdictOf } from "./health.js";
+import { findKilled, isNotFound, killedNote, killedStatus } from "./killed.js";
 import { ask, poll, queuedIn, Stream } from "./live.js";
 import { Lookup } from "./lookup.js";
 import { Profile } from "./profile.js";
@@ -32,14 +33,14 @@ export class TopologyPage {
     this.width = 0;
     this.span = 300;
     this.past = [];
-    this.stream = new Stream(name, draw);
+    this.stream = new Stream(name, () => this.hear());
     this.room = new ResizeObserver((entries) => {
       const width = Math.floor(entries.at(-1).contentRect.width);
       if (width > 0 && width !== this.width) { this.width = width; draw(); }
     });
     this.title = name;
     this.zoom = new Zoom(draw);
-    this.actions = new Actions(name, draw);
+    this.actions = new Actions(name, draw, () => this.readPlan());
     this.tap = new Tap(this.stream.path, draw);
     this.lookup = new Lookup(this.stream.path, draw);
     this.profile = new Profile(this.stream.path, draw);
@@ -57,12 +58,24 @@ export class TopologyPage {
       pollMarks(this.stream.path, (marks) => { this.marks = marks; draw(); })];
   }
 
-  /** Asks for the graph of each version, which a deploy may change while the page is open. */
-  async follow({ topology_id: id }) {
-    if (id === this.followed) return;
-    this.followed = id;
-    const plan = await ask(`${this.stream.path}/graph`).catch(() => null);
-    if (id !== this.followed) return;
+  /** Draws a message of the stream. If the topology is gone, it first finds out whether that was a kill. */
+  async hear() {
+    if (isNotFound(this.stream.problem)) this.killed = await findKilled(this.name);
+    else this.killed = undefined;
+    this.draw();
+  }
+
+  /** Asks for the graph again after a deploy or a rebalance, which may change it while the page is open. */
+  follow({ topology_id: id, status: phase }) {
+    if (this.followed === `${id} ${phase}`) return;
+    this.followed = `${id} ${phase}`;
+    this.readPlan();
+  }
+
+  async readPlan() {
+    const { followed } = this;
+    const plan = await ask(`${this.stream.path}/graph`).catch(() => this.plan);
+    if (followed !== this.followed) return;
     Object.assign(this, { plan, isPlanKnown: true });
     if (keepsState(plan) && !this.stopCheckpoints) this.stopCheckpoints = poll(`${this.stream.path}/checkpoints`, 2, (found) => { this.checkpoints = found.checkpoints; this.draw(); }, () => {});
     this.draw();
@@ -83,13 +96,21 @@ export class TopologyPage {
 
   view() {
     const { now: reported, problem: failed } = this.stream;
+    if (isNotFound(failed) && (reported || this.killed !== null)) return this.ended();
     if (!reported) return failed ? problem(failed) : h("p", { class: "none" }, `Loading ${this.name} …`);
     this.follow(reported);
     const now = withPlannedEdges(reported, this.plan);
-    return h("article", { class: failed ? "stale" : "" }, failed && this.gone(failed), this.head(now), sentences(now),
+    return h("article", { class: failed ? "stale" : "" }, failed && this.gone(failed), this.head(now), this.actions.note(), sentences(now),
       errorList(this.errors, this.earlierErrors, now.labels, "h2"), this.picture(now), ledger(now),
       // Below the graph, because opening the details of a component scrolls to them.
       this.width > 0 && (this.part && now.components[this.part] ? component(this, now) : this.whole(now)));
+  }
+
+  /** The page of a topology that no longer runs. `killed` is null if Nimbus keeps nothing, and undefined until that is known. */
+  ended() {
+    const { name, killed } = this;
+    return h("article", { key: "ended" }, h("header", { class: "title" }, h("h1", { tabindex: -1 }, name), killed !== undefined && killedStatus(), tabs(name, "topology")),
+      killed && killedNote(killed), killed === null && h("p", { class: "advice", role: "status" }, "It has been removed, and Nimbus keeps nothing of it."));
   }
 
   /** A topology of SQL is drawn as its tables and views, and a stream without its helpers, unless the user asks for all components. */

@@ -17,6 +17,7 @@ from kit.reading import Keep, keeping, kept
 from rainband import LocalCluster, complete_topology
 from rainband.formats import Raw
 from rainband.sources import FileSpout
+from rainband.sources.files.source import FileReader
 from rainband.sources.files.streams import HEAD, Content
 from rainband.sources.files.tracking import Position
 
@@ -356,3 +357,18 @@ def test_a_file_that_grows_while_it_is_read_once_is_reported(tmp_path):
     (tmp_path / "a.log").write_text("".join(f"{n}\n" for n in range(3000)))
     done = complete_topology(keeping(FileSpout(tmp_path / "a.log"), bolt=Grow()))
     assert ["a.log was still being written" in error.error for error in done.errors()] == [True]
+
+
+def test_the_lag_omits_what_was_read_before_a_restart(cluster, tmp_path, monkeypatch):
+    log = Log(tmp_path / "logs")
+    log.write(3000)
+    topology = keeping(FileSpout(log.path, follow=True))
+    cluster.submit(topology).wait_until(lambda now: now.acked == 3000, 60)
+    lags = []
+    read = FileReader.read
+    monkeypatch.setattr(FileReader, "read", lambda reader, limit: lags.append(reader.lag()) or read(reader, limit))
+    running = cluster.submit(topology, replace=True, active=False)
+    log.write(1)
+    running.activate()
+    running.wait_until(lambda now: now.acked == 1, 60)
+    assert max(lags) == 1

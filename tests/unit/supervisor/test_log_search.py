@@ -72,6 +72,7 @@ def test_the_newest_run_is_searched_on_all_its_workers_in_order_of_time(logs: Pa
 def test_filters(logs: Path) -> None:
     assert texts(logs, level="warning")[1] == "mine: slow"
     assert len(texts(logs, text="NO WORD")) == 1
+    assert texts(logs, text="WARNING") == ["mine: slow"]
     assert not [text for text in texts(logs, component="count") if "split" in text]
     assert not [text for text in texts(logs, task=7) if "task 2" in text]
     assert texts(logs, places=("a:6701",)) == ["mine: slow"]
