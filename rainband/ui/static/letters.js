@@ -29,7 +29,7 @@ export class LettersPage {
    * show up in an empty list, and after a replay, whose rows may fail again.
    */
   letters(late) {
-    const body = { late, limit: SHOWN, newest: this.newest, by_error: !late && this.order === "error" };
+    const body = { late, limit: SHOWN, newest: this.newest, by_error: !late && this.order === "error", whole: false };
     if (this.component) body.component = this.component;
     const total = this.stream.now?.[late ? "late" : "dead_letters"];
     const isOutdated = total !== this.listedTotal && !this.list?.busy && (this.hasReplayed || !this.list?.found?.kept);
@@ -140,7 +140,7 @@ export class LettersPage {
   /** Opens the dialog for one letter, or for all. It counts those anew, and spares any that arrive later. */
   askToDiscard(chosen) {
     const scope = this.component ? { component: this.component } : {};
-    const stored = chosen ? null : new Requested(`${this.stream.path}/dead-letters`, this.draw, { ...scope, limit: 1, newest: true });
+    const stored = chosen ? null : new Requested(`${this.stream.path}/dead-letters`, this.draw, { ...scope, limit: 1, newest: true, whole: false });
     this.showDiscard({ chosen, scope, stored });
     stored?.request();
   }
