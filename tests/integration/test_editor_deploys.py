@@ -256,7 +256,6 @@ def test_a_refused_state_is_kept_through_a_deploy_and_a_rollback(shop):
     browser.until_text("No undeployed changes")
 
     user.click("Roll back")
-    user.click("Keep its state")
     browser.until_text("The change applies only to new rows")
     assert "Starting without state" not in shop.dialog()
     user.click("Roll back")
