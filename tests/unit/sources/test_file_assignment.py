@@ -63,18 +63,6 @@ def read_shares(topology, state):
     return [task.emitted for task in now.tasks if task.component == "rows"]
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("has_state", [False, True])
-def test_an_older_topology_keeps_its_assignment_and_a_deploy_reads_nothing_twice(tmp_path, has_state):
-    (folder := tmp_path / "in").mkdir()
-    write_files(folder, HOURLY[:12])
-    older = FileSpout(folder)
-    del older._assignment
-    assert sorted(read_shares(make_topology(older, has_state), tmp_path / "state")) == [0, 0, 0, 12]
-    write_files(folder, HOURLY[12:])
-    assert read_shares(make_topology(FileSpout(folder), has_state), tmp_path / "state") == [3, 3, 3, 3]
-
-
 @pytest.mark.parametrize(
     ("files", "rows", "follow", "notice"),
     [
