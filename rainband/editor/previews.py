@@ -137,10 +137,11 @@ class Trial:
         if not results or not results[-1].bad:
             return None
         bad = results[-1].bad
-        if statement.reads:
-            rejects_all = 0 < self.previews[statement.reads[0][1]].count <= len(bad)
+        counts = [self.previews[source].count for _, source in statement.reads]
+        if len(results[-1].table.sample):  # a total has its row even if it has rejected all others
+            rejects_all = 0 < sum(counts) <= len(bad)
         else:
-            rejects_all = not len(results[-1].table.sample)
+            rejects_all = not counts or 0 < counts[0] <= len(bad)
         if not rejects_all:
             return None
         fix = "Correct the step. If the sample is not typical, paste other rows at the source"

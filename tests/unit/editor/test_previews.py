@@ -164,6 +164,12 @@ def test_a_step_that_rejects_only_some_rows_has_no_error_even_if_none_pass():
     assert (steps["result"].error, steps["result"].count, len(steps["result"].bad)) == (None, 0, 3)
 
 
+def test_bad_rows_of_a_second_input_do_not_count_against_the_first():
+    tables = QUEUE.format("") + QUEUE.format("").replace("TABLE t", "TABLE u")
+    steps = preview(f"{tables}SELECT n FROM t UNION ALL SELECT k::INT FROM u", samples={"t": ROWS, "u": ROWS})
+    assert (steps["result"].error, steps["result"].count, len(steps["result"].bad)) == (None, 3, 3)
+
+
 def test_an_unclosed_quote_is_reported_where_it_begins():
     steps = preview("CREATE VIEW a AS SELECT 'x AS k;\nCREATE VIEW b AS SELECT 'y', 'z' FROM a;")
     assert (steps["a"].error.line, steps["a"].error.column) == (1, 25)
