@@ -1,6 +1,6 @@
 """Finds the schema of a message in a registry, by its frame, its topic and its headers.
 
-It follows https://docs.confluent.io/platform/current/schema-registry/fundamentals/serdes-develop/index.html#wire-format
+It follows `dual_schema_id_deserializer` in confluent_kafka.schema_registry.
 """
 
 from __future__ import annotations
@@ -26,13 +26,16 @@ class TopicBytes(bytes):
 
 def in_topic(data: bytes, topic: str | None, headers: Headers | None, part: str = VALUE) -> TopicBytes:
     """Return a key or a value together with what a registry needs to know about its message."""
-    id_header = f"__{part}_schema_id"
-    schema_id = next((value for name, value in headers or () if name == id_header), None)
-    message = TopicBytes(schema_id + data if schema_id else data)
+    if headers:
+        id_header = f"__{part}_schema_id"
+        schema_id = next((value for name, value in headers if name == id_header), None)
+        message = TopicBytes(schema_id + data if schema_id else data)
+        message.headers = [header for header in headers if header[0] != id_header]
+        message.had_id_in_header = bool(schema_id)
+    else:
+        message = TopicBytes(data)
     message.topic = topic or ""
     message.part = part
-    message.headers = [header for header in headers or () if header[0] != id_header]
-    message.had_id_in_header = bool(schema_id)
     return message
 
 

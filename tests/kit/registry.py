@@ -1,7 +1,10 @@
 """Stands in for a schema registry: the part of its REST API that confluent-kafka's client uses.
 
-It follows https://docs.confluent.io/platform/current/schema-registry/develop/api.html. Each context numbers its own
-schemas, and a lookup by id leaves the default context only for a `subject` that has this id in another.
+Lookups by id follow `getSchemaKeyUsingContexts` in https://github.com/confluentinc/schema-registry. Each context has
+its own ids, and a lookup leaves the default context only for a `subject` that has this id in another.
+
+With `limits_to_subject`, it searches only that subject, as in
+https://cloud.google.com/managed-service-for-apache-kafka/docs/reference/rest/v1/projects.locations.schemaRegistries.contexts.schemas/get
 """
 
 import json
@@ -22,6 +25,7 @@ class Registry(HTTPServer):
         self.authorization = f"Basic {b64encode(login.encode()).decode()}" if login else None
         self.url = f"{'https' if certificate else 'http'}://127.0.0.1:{self.server_port}"
         self.schemas, self.is_down = [], False
+        self.limits_to_subject = False
         threading.Thread(target=self.serve_forever, args=[0.01], daemon=True).start()
 
     def __exit__(self, *error):
@@ -40,8 +44,11 @@ class Registry(HTTPServer):
             case ["schemas", "ids", number]:
                 subjects = parse_qs(path.partition("?")[2]).get("subject", ())
                 with_id = [each for each in self.schemas if each["id"] == int(number)]
-                found = [each for each in with_id if "context" not in each]
-                found += [each for each in with_id if each["subject"] in subjects]
+                in_default = [each for each in with_id if "context" not in each]
+                in_subject = [each for each in with_id if each["subject"] in subjects]
+                found = [each for each in in_subject if each in in_default] or in_subject
+                if not (subjects and self.limits_to_subject):
+                    found = found or in_default
             case ["schemas", "guids", guid]:
                 found = [each for each in self.schemas if each.get("guid") == guid]
             case _:

@@ -143,6 +143,24 @@ def test_the_subject_selects_the_context(orders, registry):
     assert parse_key(in_topic(data, "orders", None, KEY)) == {"email": "ann@shop"}
 
 
+def test_the_schema_may_have_another_subject_than_the_topic(orders, registry):
+    registry.limits_to_subject = True
+    registry.schemas.append({"id": 7, "subject": "shop.Order", **orders.schema})
+    data = b"\0\0\0\0\7" + orders.path + orders.encode("ann@shop")
+    assert read_by_spout(orders, registry, data) == ("ann@shop",)
+    parse_key = registered_parser(orders.format(registry.url), None)
+    key = in_topic(data, "orders", None, KEY)
+    for registry.is_down in False, True:  # it asks only once
+        assert parse_key(key) == {"email": "ann@shop"}
+
+
+def test_avro_without_rules_is_not_searched_for_them(registry, monkeypatch):
+    orders = AvroOrders()
+    registry.schemas.append({"id": 7, "subject": "orders-value", **orders.schema})
+    monkeypatch.setattr(AvroDeserializer, "_execute_rules", None)
+    assert read_by_spout(orders, registry, b"\0\0\0\0\7" + orders.encode("ann@shop")) == ("ann@shop",)
+
+
 def test_the_id_may_be_in_a_header(orders, registry):
     guid = uuid4()
     registry.schemas.append({"id": 7, "guid": str(guid), "subject": "orders-value", **orders.schema})
