@@ -1,7 +1,7 @@
 """The tests that S3, Azure Blob Storage and Google Cloud Storage must all pass, behind a proxy that fails.
 
-Versions follow https://docs.aws.amazon.com/AmazonS3/latest/userguide/conditional-reads.html,
-https://learn.microsoft.com/rest/api/storageservices/get-blob and https://cloud.google.com/storage/docs/metadata.
+Versions follow https://docs.aws.amazon.com/AmazonS3/latest/userguide/conditional-requests.html, `BlobProperties` in
+azure-storage-blob, and https://cloud.google.com/python/docs/reference/storage/1.40.0/generation_metageneration.
 """
 
 import gzip

@@ -1,7 +1,7 @@
 """A mock of the search API, and the tests that both it and the real servers must pass.
 
-It follows Elasticsearch's reference: https://www.elastic.co/docs/api/doc/elasticsearch/operation/operation-bulk and
-https://www.elastic.co/docs/manage-data/data-store/data-streams/failure-store
+Its failure store follows https://www.elastic.co/docs/manage-data/data-store/data-streams/failure-store, and the flag in
+a bulk response follows https://github.com/elastic/elasticsearch/pull/112816.
 """
 
 import json

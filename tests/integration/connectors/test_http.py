@@ -217,7 +217,7 @@ def test_other_statuses_can_be_refusals(receiver):
 
 @pytest.mark.parametrize(("accepts_207", "letters"), [(False, 3), (True, 0)])
 def test_a_multi_status_is_never_sent_again(receiver, accepts_207, letters):
-    """RFC 4918, section 11.1: only its body tells what has succeeded."""
+    """RFC 4918, section 13: only its body tells what has succeeded."""
     receiver.answers = [(207, "")]
     sink = HttpSink(receiver.url, accepts_207=accepts_207)
     with LocalCluster(virtual_clock=True) as cluster:

@@ -44,7 +44,7 @@ def bucket(tmp_path_factory):
 
 
 def test_iceberg_creates_its_table_without_staging(tmp_path, monkeypatch):
-    """Glue's REST catalog refuses stage-create: https://docs.aws.amazon.com/glue/latest/dg/iceberg-rest-apis.html"""
+    """Glue's REST catalog refuses stage-create: https://github.com/trinodb/trino/issues/28739"""
     lake = Iceberg(tmp_path)
     stage = SqlCatalog.create_table_transaction
 

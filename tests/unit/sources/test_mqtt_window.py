@@ -1,7 +1,7 @@
 """The spout finds an MQTT broker's limit on unacknowledged messages, and starts no checkpoints for one that it lacks.
 
-The broker follows section 4.9 of https://docs.oasis-open.org/mqtt/mqtt/v5.0/mqtt-v5.0.html. Like EMQX, it may send
-fewer messages than its client allows.
+Like EMQX, the broker may send fewer messages than its client allows, and only newer ones announce that:
+https://github.com/emqx/emqx/commit/cd3cc41f9010c16d327abae9aa5bf3c5f11f852d
 """
 
 import pytest
