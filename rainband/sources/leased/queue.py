@@ -59,6 +59,10 @@ class LeasedQueue:
         """Say whether `topology.parallelism` may give its spout more tasks."""
         return QUEUE
 
+    def _describe_start(self) -> str:
+        """Return the `start` of its source's traits."""
+        return ""
+
     def _has_empty_share(self) -> bool:
         """Whether the server gives all messages to other tasks."""
         return False

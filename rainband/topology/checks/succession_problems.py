@@ -38,7 +38,8 @@ def find_succession_problems(declaration: Declaration, plan: Plan) -> Iterator[s
         elif not describe_source(declared.snapshot.original).keeps_backlog:
             yield f"{subject}, but its source keeps no rows while it waits. Send them through a queue, or remove after"
         elif spout.start == "latest":
-            yield f"{subject}, so it would skip the rows that arrive while it waits. Set start to a time or 'earliest'"
+            fix = "Set start to 'earliest', or to a time if the source takes one"
+            yield f"{subject}, so it would skip the rows that arrive while it waits. {fix}"
         elif spout.start == CHANGES_ONLY and "slot" not in spout.reads:
             fix = "Take a snapshot, or in PostgreSQL name a slot that exists"
             yield f"{subject}, so it would skip the changes that are made while it waits. {fix}"

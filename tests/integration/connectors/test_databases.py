@@ -24,6 +24,7 @@ from rainband.sinks import MqttSink, SqlSink
 from rainband.sources import FileSpout, PostgresChanges, SqlSpout
 from rainband.sources.postgres import catalog
 from rainband.sources.postgres.reader import UNSTORED_LOOKS, ChangeReader
+from rainband.sources.postgres.spout import ChangeSource
 from rainband.sql import Query
 from rainband.streams import StreamBuilder
 from rainband.testing import check_source
@@ -287,6 +288,36 @@ def test_spellings_of_a_table(db, name):
     db.run('ALTER TABLE notes RENAME TO "Our Notes"')
     with reading(PostgresChanges(name, url=db.url, of=Note)) as changes:
         assert changes.take(1) == [(1, "a", "snapshot")]
+
+
+def test_a_wait_without_a_snapshot_needs_a_slot_that_exists(db, monkeypatch):
+    def build():
+        builder = StreamBuilder("waits")
+        history = builder.source([{"id": 1}], name="history")
+        spout = PostgresChanges("notes", url=db.url, outputs=["id"], snapshot=False, slot="kept")
+        live = builder.source(spout, name="live", after="history")
+        history.merge(live).key_by("id").count(name="count")
+        return builder.create_topology()
+
+    def is_refused(running):
+        return any("the slot kept does not exist" in error.error for error in running.errors())
+
+    with LocalCluster() as cluster:
+        running = cluster.submit(build())
+        until(lambda: is_refused(running))
+        assert running.statistics().components["count"].executed == 0  # before the history is read
+    with monkeypatch.context() as patch, LocalCluster() as cluster:
+        patch.setattr(ChangeSource, "_check_slot_before_wait", lambda source: None)  # as if the server was down then
+        running = cluster.submit(build())
+        until(lambda: is_refused(running))
+    assert db.run("SELECT slot_name FROM pg_replication_slots") == []
+
+    db.run("CREATE PUBLICATION kept FOR TABLE notes")
+    db.run("SELECT pg_create_logical_replication_slot('kept', 'pgoutput')")
+    db.add([(2, "b")])
+    with LocalCluster() as cluster:
+        running = cluster.submit(build())
+        until(lambda: running.state("count", 2) == {"value": 1})
 
 
 def test_a_slot_that_is_older_than_its_publication(db):

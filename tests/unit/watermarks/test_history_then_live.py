@@ -10,7 +10,7 @@ from kit.refusals import refusals_of
 from kit.restless import restless
 from rainband import InvalidTopology, LocalCluster, TopologyBuilder, Tumbling, UsageError, drive_topology
 from rainband.sinks import PrintSink
-from rainband.sources import FileSpout, IterableSpout, KafkaSpout, WebhookSpout
+from rainband.sources import FileSpout, IterableSpout, KafkaSpout, PulsarSpout, WebhookSpout
 from rainband.sql import Query
 from rainband.streams import StreamBuilder, run_stream
 
@@ -41,6 +41,10 @@ def write_rows(path, kind, times):
 
 def topic(**options):
     return KafkaSpout("uses", servers="localhost:1", outputs=["customer", "at"], **options)
+
+
+def subscription(**options):
+    return PulsarSpout("uses", subscription="s", url="pulsar://localhost:1", outputs=["at"], event_time="at", **options)
 
 
 def count_in_order(counts, row):
@@ -196,6 +200,7 @@ def test_sources_in_succession_do_not_race():
         (lambda: build_minutes(topic(), after=["history"]), "Pass the name of one source"),
         (lambda: build_minutes(topic(), history=topic()), "which never finishes"),
         (lambda: build_minutes(topic(start="latest")), "would skip the rows"),
+        (lambda: build_minutes(subscription(start="latest")), "would skip the rows"),
         (lambda: build_minutes(WebhookSpout(port=1, outputs=["at"], event_time="at")), "keeps no rows"),
         (lambda: Query(TABLES.format("uses") + MINUTES).topology(), "no query reads uses as a stream"),
         (lambda: Query(TABLES.format("history") + "INSERT INTO live FROM history"), "has no option after"),
