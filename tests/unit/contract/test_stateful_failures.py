@@ -191,7 +191,7 @@ class Tracked(Untracked):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("spout", [Untracked, Tracked])
-def test_rows_that_nobody_emits_again_are_counted_as_lost(spout: type[Spout]) -> None:
+def test_rows_without_a_message_id_are_counted_as_lost_and_others_are_replayed(spout: type[Untracked]) -> None:
     builder = TopologyBuilder("lossy", config={"topology.workers": 2})
     builder.set_spout("numbers", spout())
     builder.set_bolt("count", Count()).global_grouping("numbers")
@@ -201,7 +201,7 @@ def test_rows_that_nobody_emits_again_are_counted_as_lost(spout: type[Spout]) ->
         cluster.kill_worker("count")
         cluster.advance(30)
         statistics = running.statistics()
-        assert statistics.lost > 0
+        assert (statistics.lost == 0) == spout.tracked
         assert running.state("count") == {"count": 1000 - statistics.lost}
         assert (statistics.emitted, statistics.acked) == (1000, 1000 - statistics.lost)
 

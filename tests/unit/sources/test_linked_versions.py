@@ -124,6 +124,11 @@ class Scene:
     def linger(self):
         self.cluster.advance(LINGER_S + 1)
 
+    def accept(self):
+        """Continue past the gap at which the job holds."""
+        assert "is lost" in str(self.running.failure())
+        self.running.activate()
+
     def stop(self):
         self.errors += self.running.errors()
         self.savepoint = self.folder / f"savepoint-{self.writes}"
@@ -177,7 +182,12 @@ SITUATIONS = [
         "a1 b1 a2",
         followed="current/rules",
     ),
-    situation("truncated in a stop", f"{LOG}; stop; truncate x/app.log; add x/app.log a2", "a1 a2", gaps=ALL),
+    situation(
+        "truncated in a stop",
+        f"{LOG}; stop; truncate x/app.log; add x/app.log a2; run; accept",
+        "a1 a2",
+        gaps=ALL,
+    ),
     situation("a backup that is no rotation", f"{LOG}; add x/app.log.1 z1; run; add x/app.log b1", "a1 z1 b1", "a1 b1"),
     situation("a backup made in a stop", f"{LOG}; stop; add x/app.log.1 z1; run; stop", "a1 z1", "a1"),
     situation(
@@ -254,7 +264,7 @@ SITUATIONS = [
     situation("restored", f"{LOG}; {WITHDRAWN}; rename x/app.log.bak x/app.log", "a1 a2", "a1 a2 a1"),
     situation(
         "restored in a stop",
-        f"{LOG}; {WITHDRAWN}; stop; rename x/app.log.bak x/app.log",
+        f"{LOG}; {WITHDRAWN}; stop; rename x/app.log.bak x/app.log; run; accept",
         "a1 a2",
         "a1 a2 a1",
         gaps=ALL,

@@ -63,7 +63,7 @@ def tasks():
     results = {
         "first": source.key_by("name").first(),
         "running": source.map(in_mills).key_by("name").map_with_state(add_cents, 0),
-        "ids": keyed.window(rb.Tumbling(12), lateness_s=0).aggregate(list, with_sorted_id),
+        "ids": keyed.window(rb.Tumbling(12), lateness_s=0).aggregate(list, with_sorted_id, ordered=False),
         "sums": keyed.window(rb.Sliding(12, every_s=6), lateness_s=0).sum("cents"),
     }
     for name, stream in results.items():
