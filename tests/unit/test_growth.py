@@ -299,6 +299,7 @@ def test_checkpoints_serialize_only_the_waiting_tuples_near_a_change(monkeypatch
 
 class Forward(AfterTable):
     outputs = ("number",)
+    lateness_s = 0
 
     def execute(self, tup):
         self.emit([tup["row"].number])
