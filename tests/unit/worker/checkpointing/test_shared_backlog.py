@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from rainband import Bolt, LocalCluster, Sink, TopologyBuilder
+from rainband.errors import Refused
 from rainband.sources import IterableSpout
 from rainband.streams import StreamBuilder
 
@@ -72,9 +73,15 @@ def test_each_key_keeps_its_order():
         assert [number for number in WRITTEN if number % 5 == key] == list(range(key, ROWS, 5))
 
 
-def test_an_ordered_stream_keeps_its_order():
+def test_an_ordered_stream_gets_no_tasks_that_would_reorder_it():
     builder = StreamBuilder("job")
     scores = builder.source(range(ROWS)).map(score, name="model", max_in_flight=1)
     scores.key_by(lambda number: 0).map_with_state(lambda _, number: (number, number), start=0).write(Store())
-    assert len(rescale(builder.create_topology())) == 4
-    assert sorted(WRITTEN) == WRITTEN
+    WRITTEN.clear()
+    with LocalCluster(virtual_clock=True, seed=1, burst=ROWS) as cluster:
+        running = cluster.submit(builder.create_topology())
+        cluster.advance(1)
+        with pytest.raises(Refused, match="'model' has 4 tasks, in which rows can overtake each other"):
+            running.rebalance(parallelism={"model": 4}, wait_s=0)
+        running.wait_drained(60)
+    assert list(range(ROWS)) == WRITTEN
