@@ -349,7 +349,7 @@ def test_a15_requests_that_are_too_large(case: Case) -> None:
     plan = word_count("large")
     count = plan.components["count"]
     huge = {f"c{number}": count for number in range(12_000)}
-    crowded = type(plan)("large", {**plan.components, **huge}, {})
+    crowded = type(plan)("large", {**plan.components, **huge}, packages=plan.packages)
     with unharmed(case):
         assert "exceed the limit of 10000" in refused(arena, Submit("large", crowded.encode()))
         assert "larger than" in refused(arena, Submit("large", bytes(17 << 20)))

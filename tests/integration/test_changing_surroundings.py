@@ -145,7 +145,7 @@ def test_kafka_login_contract(kafka):
 
 
 @pytest.mark.parametrize("password", ["in quotes", '"in quotes"'])
-def test_a_quoted_kafka_password_works_whether_or_not_the_quotes_belong_to_it(kafka, password):
+def test_a_kafka_password_is_read_without_its_outer_quotes(kafka, password):
     names = [f"{name}-{len(password)}" for name in ("from", "to")]
     for topic in names:
         kafka.broker.create_topic(topic, 1)
@@ -157,7 +157,7 @@ def test_a_quoted_kafka_password_works_whether_or_not_the_quotes_belong_to_it(ka
     builder.set_bolt("to", KafkaSink(names[1], **options)).shuffle_grouping("from")
     consumers = []
     arrived = kafka.follow(names[1], consumers)
-    secrets = {"kafka": '#sasl.password=old\nsasl.password="in quotes"'}
+    secrets = {"kafka": f"#sasl.password=old\nsasl.password='{password}'"}
     with closing(consumers[0]), LocalCluster(secrets=secrets) as cluster:
         cluster.submit(builder.create_topology())
         until(lambda: arrived() == [(1, "a")])

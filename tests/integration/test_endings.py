@@ -318,9 +318,10 @@ def by_kill_and_replace(*options):
         code, output = call(job, "kill", job.name, *options, *nimbus)
         if any(count for source, count in job.count_lost().items() if source not in SPARED[COUNT]):
             assert "Nimbus keeps the only copy" in output
+        confirmed = {name: source.confirmed(job) for name, source in job.sources.items()}
         job.bring_sink_up()
         assert call(job, "submit", job.file, "--replace", *nimbus)[0] == 0
-        wait_for(lambda: not any(job.count_lost().values()), "the rows that the kill has kept")
+        wait_for(lambda: all(rows <= job.written(name) for name, rows in confirmed.items()), "kept rows")
         assert call(job, "kill", job.name, "--drop-state", *nimbus)[0] == 0
         return code, output
 

@@ -200,7 +200,9 @@ class Postgres(Served):
 
     def spout(self, job):
         with self.connect() as database:
-            database.execute(f"CREATE TABLE {job.name} (n int PRIMARY KEY)")
+            earlier = "FROM pg_replication_slots WHERE slot_name <> %s AND NOT active"
+            database.execute(f"SELECT pg_drop_replication_slot(slot_name) {earlier}", [job.name])
+            database.execute(f"CREATE TABLE IF NOT EXISTS {job.name} (n int PRIMARY KEY)")
         return f"PostgresChanges({job.name!r}, url={self.url!r}, slot={job.name!r}, snapshot=False, outputs=['n'])"
 
     def feed(self, job):
@@ -218,7 +220,6 @@ class Postgres(Served):
         with self.connect() as database:
             slot = "SELECT confirmed_flush_lsn - '0/0' FROM pg_replication_slots WHERE slot_name = %s AND NOT active"
             [position] = wait_for(lambda: database.execute(slot, [job.name]).fetchone(), "free slot")
-            database.execute("SELECT pg_drop_replication_slot(%s)", [job.name])
         return set(range(max([rows for rows, end in self.commits.items() if end <= position], default=0)))
 
 

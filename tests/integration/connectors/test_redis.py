@@ -13,7 +13,7 @@ from kit.connectors import check_failing, check_query, one_more, piped, read_bou
 from kit.notes import Note, notes
 from kit.reading import check_divided_in_order
 from kit.sinks import FAULTS_S, prepared, tuples, writing
-from rainband import Batch, FailTuple, LocalCluster, run_bolt
+from rainband import Batch, FailTuple, LocalCluster, RainbandError, run_bolt
 from rainband.formats import Json
 from rainband.sinks import RedisSink
 from rainband.sinks.redis import PART_ROWS
@@ -312,10 +312,12 @@ def test_in_sql(server, client):
     check_query(script, lambda: client.hget("sums:0", "n") == "2")
 
 
-@pytest.mark.parametrize(("owns", "notices", "left"), [(None, 1, ["a*:1"]), (True, 0, [])])
-def test_hashes_of_an_earlier_run_are_reported_or_deleted(server, client, owns, notices, left):
+def test_hashes_of_an_earlier_run_are_refused_or_deleted(server, client):
     for name in ("a*:1", "ab:1"):
         client.hset(name, "n", 1)
-    sink = RedisSink("a*", url=server.url, key=["id"], delete_if={"op": "delete"}, owns_table=owns)
-    errors = run_bolt(sink, [], fields=["id", "op"], raise_errors=False).errors
-    assert (len(errors), sorted(client.keys("a*"))) == (notices, [*left, "ab:1"])
+    options = {"url": server.url, "key": ["id"], "delete_if": {"op": "delete"}}
+    with pytest.raises(RainbandError, match=r"already has rows.*owns_table"):
+        run_bolt(RedisSink("a*", **options), [], fields=["id", "op"])
+    assert sorted(client.keys("a*")) == ["a*:1", "ab:1"]
+    run_bolt(RedisSink("a*", owns_table=True, **options), [], fields=["id", "op"])
+    assert client.keys("a*") == ["ab:1"]

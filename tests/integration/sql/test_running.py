@@ -33,7 +33,11 @@ def cluster():
             [(1, 4), (12, 4), (30, 2)],
             [3, 14],
         ),
-        ("SELECT sum(id) FROM HOP(a, t, '10 s', '20 s') GROUP BY window_end", [(3,), (30,), (30,), (31,), (39,)], []),
+        (
+            "SELECT sum(id) FROM HOP(a, t, '10 s', '20 s') GROUP BY window_end",
+            [(3,), (30,), (30,), (31,), (39,)],
+            [3, 14],  # each has missed one of its two windows
+        ),
         (
             "SELECT list(id ORDER BY id) FROM SESSION(a, t, '5 s') GROUP BY k, window_start",
             [([1],), ([12, 13],), ([30],)],
