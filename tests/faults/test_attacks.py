@@ -53,7 +53,7 @@ FULL_RATE = 0.7  # of the rate before them: a machine has other things to do, to
 
 
 @contextlib.contextmanager
-def unharmed(case: Case) -> Iterator[None]:
+def unharmed(case: Case, buffer_bytes: int = 0) -> Iterator[None]:
     """Same processes, nothing lost, nothing executed twice, no memory taken."""
     before = {w.pid for w in case.workers()}
     daemons = [child.pid for child in case.arena.children.values()]
@@ -68,7 +68,7 @@ def unharmed(case: Case) -> Iterator[None]:
     assert verdict["again"] == 0, verdict
     assert {w.pid for w in case.workers()} == before
     assert case.statistics().restarts == 0
-    assert max(grown.values()) <= GROWTH_BYTES_MAX, grown
+    assert max(grown.values()) <= GROWTH_BYTES_MAX + buffer_bytes, grown
 
 
 @contextlib.contextmanager
@@ -350,7 +350,8 @@ def test_a15_requests_that_are_too_large(case: Case) -> None:
     count = plan.components["count"]
     huge = {f"c{number}": count for number in range(12_000)}
     crowded = type(plan)("large", {**plan.components, **huge}, packages=plan.packages)
-    with unharmed(case):
+    # To decrypt a request, ZeroMQ's thread makes two more copies of it, whose memory malloc keeps for the next one.
+    with unharmed(case, buffer_bytes=2 * len(crowded.encode())):
         assert "exceed the limit of 10000" in refused(arena, Submit("large", crowded.encode()))
         assert "larger than" in refused(arena, Submit("large", bytes(17 << 20)))
         with talker(arena.address) as rude:  # past our own client's check
