@@ -116,7 +116,7 @@ class MockSearch:
         name, operation, *rest = [*map(unquote, path.partition("?")[0].split("/")[1:]), "", ""]
         self.requests[operation or name] += 1
         if name == "_bulk":
-            (shown,) = parse_qs(path.partition("?")[2])["filter_path"]
+            (shown,) = parse_qs(path.partition("?")[2]).get("filter_path", ["items.*.error"])
             return self.bulk(content, shown.split(",")) if len(content) <= REQUEST_BYTES_MAX else (413, "")
         if name == "_search":
             return 200, {"hits": {"hits": []}, "_scroll_id": "end"}
