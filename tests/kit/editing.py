@@ -90,6 +90,12 @@ class User:
             self.browser.mouse(event, *place, button="left", clickCount=1)
         self.settle()
 
+    def trigger(self, text: str = "", selector: str = "button, a, summary") -> None:
+        """Click an element of a live page, where it may move between a look at its place and the mouse's click."""
+        element = self.element(selector, text)
+        self.browser.until_true(f"((one) => !!one && (one.click(), true))({element})")
+        self.settle()
+
     def choose_step(self, name: str) -> None:
         self.click(selector=f"[data-step={json.dumps(name)}]")
 
