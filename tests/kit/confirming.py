@@ -10,6 +10,7 @@ import json
 import time
 import urllib.request
 import warnings
+from collections import defaultdict
 
 from servers import brokers, free_port
 from servers.daemon import PASSWORD
@@ -150,6 +151,10 @@ class Mqtt(Served):
     make_server = brokers.Mosquitto
     can_wait = False
 
+    def start(self, stack, folder):
+        super().start(stack, folder)
+        self.redelivered = defaultdict(set)
+
     def spout(self, job):
         with self.client(job.name, set()) as client:  # so that the session keeps what comes before the spout
             subscribed = []
@@ -183,7 +188,9 @@ class Mqtt(Served):
                 sent.wait_for_publish(120)
 
     def confirmed(self, job):
-        redelivered = set()
+        """This takes the unconfirmed messages from the broker, so they are remembered for the next call."""
+        redelivered = self.redelivered[job.name]
+        redelivered.discard(PUSHED)
         with self.client(job.name, redelivered) as client:
             client.publish(job.name, message(PUSHED), qos=1)  # it arrives behind all others
             wait_for(lambda: PUSHED in redelivered, "last message")
