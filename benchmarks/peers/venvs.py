@@ -10,13 +10,19 @@ from benchmarks.peers.corpus import cache_dir
 
 
 def python_with(package: str, version: str, *others: str) -> Path:
-    """The interpreter of a venv that holds this version and `others`; made and filled on first use."""
-    wanted = " ".join([f"{package}=={version}", *others])
+    """The interpreter of a venv that holds this version and `others`; made and filled on first use.
+
+    Benchmarks share the venv of a peer, and each adds the `others` that it needs.
+    """
+    wanted = {f"{package}=={version}", *others}
     home = cache_dir("venvs") / f"{package}-{version}-py{sys.version_info[0]}{sys.version_info[1]}"
     python, stamp = home / "bin" / "python", home / "installed"
-    if stamp.exists() and set(wanted.split()) <= set(stamp.read_text().split()):
+    installed = set(stamp.read_text().split()) if stamp.exists() else set()
+    if wanted <= installed:
         return python
-    subprocess.run([sys.executable, "-m", "venv", "--clear", str(home)], check=True)
-    subprocess.run([str(python), "-m", "pip", "install", "--quiet", *wanted.split()], check=True, stdout=sys.stderr)
-    stamp.write_text(wanted)
+    if not installed:
+        subprocess.run([sys.executable, "-m", "venv", "--clear", str(home)], check=True)
+    packages = sorted(wanted | installed)
+    subprocess.run([str(python), "-m", "pip", "install", "--quiet", *packages], check=True, stdout=sys.stderr)
+    stamp.write_text(" ".join(packages))
     return python
