@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import itertools
-import json
 import os
 import random
 import sqlite3
@@ -74,9 +73,7 @@ def write_orders(given: Input, files: int, by_minute: bool) -> None:
     weights = list(itertools.accumulate([1 / rank for rank in range(1, USERS + 1)]))
 
     def line(user: str, cents: int, ms: int) -> str:
-        return json.dumps(
-            {"user": user, "page": f"/item/{cents % 1000}", "cents": cents, "ms": ms}, separators=(",", ":")
-        )
+        return f'{{"user":"{user}","page":"/item/{cents % 1000}","cents":{cents},"ms":{ms}}}'
 
     for _ in range(files):
         lines = []
