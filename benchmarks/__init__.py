@@ -12,10 +12,11 @@ Running them
 
 What they measure
 - The engine: `throughput`, `latency`, `lone_row`, `hop`, `memory`, `startup`, `spout_ack`.
-- State: `state`, `async_state`, `large_state`, `state_writes`, `patterns`, `growth/`.
+- State: `state`, `async_state`, `large_state`, `state_writes`, `growth/`.
 - The cluster: `scaling`, `second_worker`, `autoscaling`, `control`, `large_cluster`, `pace`, `browsing`.
 - Faults and deploys: `failover/`, `pauses`, `moving_state`.
 - Connectors, beside bare loops: `connectors`, `sinks`, `stores/`, `enrich/`, `embeddings`, `sql_transactions`.
+- Many small jobs, beside plain loops and DuckDB: `common_jobs/`.
 - Whole jobs, beside other engines: `compare`, `steady/`, `everyday/`, `ordinary/`, `whole_jobs/`, `kafka_job/`,
   `nexmark/`, `beam/`. The programs in `peers/` import nothing of this package.
 

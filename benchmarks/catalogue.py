@@ -52,7 +52,6 @@ BENCHMARKS: dict[str, Benchmark] = {
     "start": Benchmark(startup.start),
     "pauses": Benchmark(pauses, seconds=8.0, supervisors=0),
     "test": Benchmark(startup.in_process, supervisors=0),
-    "cli": Benchmark(startup.command_line),
     "page": Benchmark(browsing.page),
     "scheduler": Benchmark(control.scheduler, workers=control.SUPERVISORS, supervisors=0),
     "nimbus": Benchmark(large_cluster.nimbus, workers=large_cluster.WORKERS, supervisors=0),

@@ -28,7 +28,7 @@ COMPARISONS = {
     "everyday": "benchmarks.everyday.measure",
     "whole-jobs": "benchmarks.whole_jobs.measure",
     "ordinary": "benchmarks.ordinary.measure",
-    "patterns": "benchmarks.patterns",
+    "common-jobs": "benchmarks.common_jobs.measure",
     "growth": "benchmarks.growth.measure",
     "spout-ack": "benchmarks.spout_ack",
     "embeddings": "benchmarks.embeddings",
@@ -49,6 +49,7 @@ COMPARISONS = {
     "second-worker": "benchmarks.second_worker",
     "peers": "benchmarks.compare",
 }
+WITH_SUBSETS = ("stores", "lone-row", "failover", "ordinary", "kafka-backlog", "growth", "nexmark", "common-jobs")
 SIZES = ("keys", "budget_mb", "rows")
 
 
@@ -63,7 +64,7 @@ def main(argv: Sequence[str]) -> int:
             sizes = {name: size for name in SIZES if (size := getattr(given, name)) is not None}
             if given.name == "peers":
                 sizes["acking"] = given.acking
-            if given.name in ("stores", "lone-row", "failover", "ordinary", "kafka-backlog", "growth", "nexmark"):
+            if given.name in WITH_SUBSETS:
                 sizes["only"] = given.only
             if given.name in ("steady", "steady-setups", "peers"):
                 sizes |= {"only": given.only, "seconds": given.seconds}

@@ -5,7 +5,7 @@
 In each, `{scaling.frames_per_s}` stands for that figure of that benchmark, and `{a.b / c.d}` for the ratio of two.
 With `~` in front, the range of the rounds follows the median. Such a ratio is taken round by round.
 The lines between `<!-- if a -->` and `<!-- end -->` appear only once that benchmark has been measured.
-`{runs}` stands for the table of when and how they were measured.
+`{runs}` stands for the table of when and how they were measured, and `{release}` for the release behind its figures.
 """
 
 from __future__ import annotations
@@ -32,6 +32,8 @@ def page(template: str, results: Mapping[str, Any]) -> str:
     def figure(found: re.Match[str]) -> str:
         if found[1] == "runs":
             return table_of_runs(results["runs"])
+        if found[1] == "release":
+            return " and ".join(list_releases(template, results))
         if found[1].startswith("~"):
             return format_spread(results, found[1][1:])
         value, *divisors = (look_up(results, path.split(".")) for path in found[1].split(" / "))
@@ -50,6 +52,12 @@ def page(template: str, results: Mapping[str, Any]) -> str:
 def readme(text: str, results: Mapping[str, Any]) -> str:
     """The README, with the stored figures in its section on speed."""
     return README_SECTION.sub(lambda _: page(README_TEMPLATE.read_text(), results), text)
+
+
+def list_releases(template: str, results: Mapping[str, Any]) -> list[str]:
+    """The releases with which the template's figures were measured."""
+    names = {figure.lstrip("~").partition(".")[0] for figure in PLACEHOLDER.findall(template)}
+    return sorted({run["rainband"] for name, run in results["runs"].items() if name in names})
 
 
 def table_of_runs(runs: Mapping[str, Any]) -> str:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import sqlite3
 import statistics
 import sys
@@ -21,7 +20,7 @@ from confluent_kafka import Producer
 
 from benchmarks.results import WrongCount
 from rainband import Batch, FailTuple, ReliableSpout, Sink, TopologyBuilder, TopologyContext
-from rainband.sinks import FileSink, KafkaSink, SqlSink
+from rainband.sinks import KafkaSink, SqlSink
 from rainband.topology.tuples import Source, Tuple
 
 FIELDS = ("id", "item", "cents", "weight")
@@ -60,13 +59,6 @@ def through(sink: Sink, stack: ExitStack, rows: list[Any] = ROWS) -> Write:
             sink.write([tup for tup in tups if tup not in error.reasons], batch)
 
     return write
-
-
-def bare_file(path: Path) -> None:
-    with path.open("wb") as file:
-        file.write(b"\n".join([encode({"id": a, "item": b, "cents": c, "weight": d}) for a, b, c, d in ROWS]))
-        file.flush()
-        os.fsync(file.fileno())
 
 
 def bare_sqlite(database: sqlite3.Connection) -> None:
@@ -125,8 +117,7 @@ def compare(rounds: int) -> dict[str, Any]:
 
     with ExitStack() as stack:
         home = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        found = {"files": ratio(through(FileSink(home), stack), partial(bare_file, home / "bare"), rounds)}
-        found |= of_database("sqlite", f"sqlite:///{home}/db", sqlite3.connect(home / "db"), bare_sqlite, rounds)
+        found = of_database("sqlite", f"sqlite:///{home}/db", sqlite3.connect(home / "db"), bare_sqlite, rounds)
         with closing(Postgres()) as server:
             server.start()
             database = psycopg.connect(server.url, autocommit=True)

@@ -1,4 +1,4 @@
-"""Four jobs that copy the orders at `path` into the folder `out`."""
+"""Three jobs that copy the orders at `path` into the folder `out`."""
 
 from __future__ import annotations
 
@@ -8,15 +8,6 @@ from rainband import Sink, Topology
 from rainband.sinks import FileSink, SqlSink
 from rainband.sources import FileSpout
 from rainband.streams import StreamBuilder
-
-
-def dicts(path: str, out: str) -> Topology:
-    builder = StreamBuilder("dicts")
-    rows = builder.source(FileSpout(path, outputs=["number", "customer", "item", "cents", "weight", "paid"]))
-    rows.filter(lambda row: row["number"] % 50).map(lambda row: {**row, "item": row["item"].upper()}).write(
-        FileSink(out)
-    )
-    return builder.create_topology()
 
 
 def orders(path: str, out: str) -> Topology:

@@ -20,7 +20,7 @@ class CsvInput:
 
     def __init__(self, count: int, folder: Path) -> None:
         random = Random(count)
-        rows = pa.Table.from_pylist([make_row("dicts", number, random) for number in range(min(count, FILE_ROWS))])
+        rows = pa.Table.from_pylist([make_row("csv", number, random) for number in range(min(count, FILE_ROWS))])
         self.path = folder / f"csv-{count}"
         self.path.mkdir()
         tables = []

@@ -19,7 +19,7 @@ START = datetime(2026, 1, 1, tzinfo=UTC)
 def make_row(job: str, number: int, random: Random) -> dict[str, Any]:
     bits = random.getrandbits
     row = {"number": number, "customer": f"customer {bits(14)}", "item": f"item {bits(10)}"}
-    if job == "dicts":
+    if job == "csv":
         return row | {"cents": bits(17), "weight": bits(16) / 8, "paid": bits(1) == 1}
     made = START + timedelta(milliseconds=bits(34))
     return row | {"reference": UUID(int=bits(128)), "amount": Decimal(bits(20)).scaleb(-2), "made": made}

@@ -17,10 +17,6 @@ def append(rows):
         file.write(msgspec.json.Encoder().encode_lines(rows))
 
 
-def copy_dicts(lines):
-    append({**row, "item": row["item"].upper()} for row in map(msgspec.json.decode, lines) if row["number"] % 50)
-
-
 def copy_models(lines):
     append(map(vars, map(capitalize_item, filter(is_wanted, map(OrderModel.model_validate_json, lines)))))
 
@@ -34,7 +30,7 @@ def copy_orders(lines):
     database.close()
 
 
-copy = {"dicts": copy_dicts, "orders": copy_orders, "models": copy_models}[JOB]
+copy = {"orders": copy_orders, "models": copy_models}[JOB]
 began = time.process_time()
 with open(PATH, "rb") as source:
     while batch := list(islice(source, BATCH_ROWS)):

@@ -39,8 +39,9 @@ def test_the_install_from_a_clone_runs_the_first_job(tmp_path):
 
 def test_the_table_of_speed_has_the_stored_results():
     results = json.loads((ROOT / "docs" / "benchmarks" / "results.json").read_text())
-    for name, words in ("everyday", "Count words into SQLite with"), ("whole-jobs", "Measured with rainband"):
-        assert f"{words} {results['runs'][name]['rainband']}" in README
+    (releases,) = re.findall(r"Measured with rainband (.*) on two", README)
+    for name in "everyday", "whole-jobs", "nexmark":
+        assert results["runs"][name]["rainband"] in releases
         assert results["runs"][name]["build"] in README
 
     cells = [results["everyday"]["rounds"]["words"][engine] for engine in ("streams", "pathway", "loop")]

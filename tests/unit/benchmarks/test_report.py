@@ -7,6 +7,7 @@ import json
 import pytest
 
 from benchmarks import report
+from benchmarks.common_jobs.catalogue import JOBS
 from benchmarks.pages import DETAILS_TEMPLATE, TEMPLATE, page, readme, short
 from benchmarks.report import DOCS, RESULTS
 from benchmarks.results import KEYS, histogram, percentiles, result
@@ -86,8 +87,19 @@ def test_the_readme_shows_the_stored_results() -> None:
 
 def test_the_readme_names_the_version_that_was_measured() -> None:
     results = json.loads(RESULTS.read_text())
-    results["runs"]["whole-jobs"]["rainband"] = "9.8.7"
+    for name in "everyday", "whole-jobs", "nexmark":
+        results["runs"][name]["rainband"] = "9.8.7"
     assert "Measured with rainband 9.8.7 on" in readme(report.README.read_text(), results)
+    results["runs"]["nexmark"]["rainband"] = "9.8.6"
+    assert "Measured with rainband 9.8.6 and 9.8.7 on" in readme(report.README.read_text(), results)
+
+
+def test_the_page_shows_each_common_job() -> None:
+    template = DETAILS_TEMPLATE.read_text()
+    results = json.loads(RESULTS.read_text())
+    results["common-jobs"] = {name: {"rainband": [6, 8, 20], "reference": [2, 2, 2]} for name in JOBS}
+    assert page(template, results).count(" 8 | 4 (3–10)× |") == len(JOBS)
+    assert [name for name in JOBS if f"{{common-jobs.{name}.rainband}}" not in template] == []
 
 
 def test_every_benchmark_on_the_page_names_its_release() -> None:

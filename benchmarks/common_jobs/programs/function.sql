@@ -1,0 +1,10 @@
+CREATE FUNCTION capitalize AS 'capitals.capitalize' LANGUAGE PYTHON;
+
+CREATE TABLE events (id BIGINT, user TEXT, item TEXT, kind TEXT, cents BIGINT, "at" DOUBLE)
+WITH (connector = 'file', path = 'events.jsonl');
+
+CREATE TABLE results (id BIGINT, item TEXT, cents BIGINT)
+WITH (connector = 'file', path = 'out');
+
+INSERT INTO results
+SELECT id, capitalize(item), cents FROM events WHERE kind <> 'cart';

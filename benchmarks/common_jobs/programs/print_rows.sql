@@ -1,0 +1,1 @@
+SELECT id, item, cents FROM 'events.csv' WHERE kind <> 'cart'
