@@ -39,7 +39,10 @@ Inputs = Mapping[str, Sequence[Column]]
 
 
 class Mistake(NamedTuple):
-    """`field` is the name of a field of the step's form, or "module" for its Python code. It may be empty."""
+    """A mistake in a step, and how to fix it.
+
+    `field` is the name of a field of the step's form, or "module" for its Python code. It may be empty.
+    """
 
     field: str
     message: str
@@ -148,14 +151,24 @@ def _find_table_field(step: Step, offset: int, message: str) -> str:
     return ""
 
 
-def _check_view(kind: str, values: Values, inputs: Inputs) -> Iterator[Mistake]:
+def _check_chosen_columns(kind: str, values: Values, inputs: Inputs) -> Iterator[Mistake]:
+    """Yield a mistake for each column in the form that its input lacks."""
     for field in KINDS[kind].form.fields:
         for part, path in _list_entries(field, values):
             if part.kind in ("column", "columns") and path not in part.choices:
                 source = values[part.of]
-                known = [column.path.lower() for column in inputs.get(source.lower(), ())]
-                if known and path.lower().partition(".")[0] not in [one.partition(".")[0] for one in known]:
+                if _lacks_column(inputs, source, path):
                     yield Mistake(field.name, f"the input {source} has no column {path}", "Choose another one")
+
+
+def _lacks_column(inputs: Inputs, source: str, path: str) -> bool:
+    """Whether the columns of the input `source` are known, and `path` begins with none of them."""
+    names = {column.path.lower().partition(".")[0] for column in inputs.get(source.lower(), ())}
+    return bool(names) and path.lower().partition(".")[0] not in names
+
+
+def _check_view(kind: str, values: Values, inputs: Inputs) -> Iterator[Mistake]:
+    yield from _check_chosen_columns(kind, values, inputs)
     columns = inputs.get(values.get("input", "").lower(), ())
     families = {column.path: column.family for column in columns if column.family in FAMILIES}
     if kind == "filter":

@@ -14,6 +14,11 @@ if TYPE_CHECKING:
     from rainband.records.letters import LetterGroup
     from rainband.records.statistics import ComponentStatistics, Statistics
 
+JSON_FIELDS = (
+    "name", "drained", "emitted", "acked", "failed", "replayed", "dead_letters", "lost", "pending", "errors", "late",
+    "evicted", "untracked", "health",
+)  # fmt: skip
+
 
 def print_summary(
     statistics: Statistics,
@@ -25,19 +30,36 @@ def print_summary(
     first_errors: FirstErrors,
 ) -> None:
     """Print the counts of each component and what has gone wrong, as a table or as JSON."""
-    from rainband.metrics.causes import cause_in
-
-    verbose = options.verbose
-    names = ("name", "drained", "emitted", "acked", "failed", "replayed", "dead_letters", "lost", "pending", "errors")
     if options.as_json:
-        document = {name: getattr(statistics, name) for name in (*names, "late", "evicted", "untracked", "health")}
-        notices = [error for error in errors if not error.count]
-        notices = [notice for notice in notices if not any(warning.startswith(notice.error) for warning in warnings)]
-        warnings += tuple(dict.fromkeys([describe_error(error, labels=statistics.labels) for error in notices]))
-        warnings += (*sorted(first_errors.advised), *side_notes(statistics))
-        document |= {"seconds": round(seconds, 3), "warnings": warnings, "dead_letter_groups": groups}
-        print_json({**document, "components": statistics.components, "failures": errors})
+        document = {name: getattr(statistics, name) for name in JSON_FIELDS}
+        document["seconds"] = round(seconds, 3)
+        document["warnings"] = _list_warnings(statistics, errors, warnings, first_errors)
+        print_json({**document, "dead_letter_groups": groups, "components": statistics.components, "failures": errors})
         return
+    print_text(_format_counts(statistics))
+    for line in side_notes(statistics):
+        print_text(line)
+    for line in _describe_errors(statistics, errors, first_errors, options.verbose):
+        print_note(line)
+    for line in describe_dead_letters(groups, errors, statistics):
+        print_note(line)
+    hint = "" if first_errors.tracebacks else "-v shows tracebacks"
+    after = "next: rainband up, rainband submit FILE" if options.verbose or not errors else hint
+    parts = [f"{_end(statistics)} after {seconds:.1f} s", rows_lost(statistics), after]
+    print_text("; ".join(filter(None, parts)))
+
+
+def _list_warnings(
+    statistics: Statistics, errors: tuple[ErrorRecord, ...], warnings: tuple[str, ...], first_errors: FirstErrors
+) -> tuple[str, ...]:
+    """Return the `warnings` of the submit, followed by the notices and the advice of the run."""
+    notices = [error for error in errors if not error.count]
+    new_notices = [notice for notice in notices if not any(warning.startswith(notice.error) for warning in warnings)]
+    described = dict.fromkeys([describe_error(notice, labels=statistics.labels) for notice in new_notices])
+    return (*warnings, *described, *sorted(first_errors.advised), *side_notes(statistics))
+
+
+def _format_counts(statistics: Statistics) -> str:
     columns = ["component", "tasks", "executed", "emitted", "acked", "failed", "errors"]
     columns += [name for name in ("dead_letters", "late") if getattr(statistics, name)]
     rows = [
@@ -45,22 +67,22 @@ def print_summary(
         [None if (name, counts.kind) == ("executed", "spout") else getattr(counts, name) for name in columns]
         for counts in list_components(statistics)
     ]
-    print_text(format_table(rows, [name.replace("_", " ") for name in columns]))
-    for line in side_notes(statistics):
-        print_text(line)
+    return format_table(rows, [name.replace("_", " ") for name in columns])
+
+
+def _describe_errors(
+    statistics: Statistics, errors: tuple[ErrorRecord, ...], first_errors: FirstErrors, verbose: bool
+) -> Iterator[str]:
+    """Yield the errors that were repeated or not shown during the run, or with `verbose`, all with their tracebacks."""
+    from rainband.metrics.causes import cause_in
+
     for error, count in group_errors(errors, statistics):
         is_shown = first_errors.tasks_that_noticed(error) or first_errors.by_component.get(error.component) == error
         is_shown = is_shown or (error.component, cause_in(error)) in first_errors.traced
         if count > 1 or verbose or not is_shown:
-            print_note(describe_error(error, count, statistics.labels))
+            yield describe_error(error, count, statistics.labels)
         if verbose and error.traceback:
-            print_note(error.traceback.rstrip())
-    for line in describe_dead_letters(groups, errors, statistics):
-        print_note(line)
-    hint = "" if first_errors.tracebacks else "-v shows tracebacks"
-    after = "next: rainband up, rainband submit FILE" if verbose or not errors else hint
-    parts = [f"{_end(statistics)} after {seconds:.1f} s", rows_lost(statistics), after]
-    print_text("; ".join(filter(None, parts)))
+            yield error.traceback.rstrip()
 
 
 def describe_dead_letters(
