@@ -147,7 +147,7 @@ class Flow:
 
     def offset(self, line: int, column: int) -> int:
         """The reverse of `place`."""
-        starts = [0, *[found.end() for found in NEWLINE.finditer(self.text)]]
+        starts = [0, *[newline.end() for newline in NEWLINE.finditer(self.text)]]
         return starts[min(line, len(starts)) - 1] + column - 1
 
     def called_by(self, statement: Statement) -> list[Statement]:

@@ -112,8 +112,8 @@ class Editor:
     def running(self, view: ClusterView, asked: Question) -> RunningFlow:
         last = self.deployer.last(asked.given.name)  # first, so that a deploy that has ended is among the versions
         topology = self.deployer.names.find(asked.given.name, self._scripts_in(view))
-        found = self.running_flows.compare(view.control, asked.given, topology)
-        return msgspec.structs.replace(found, last_deploy=last)
+        comparison = self.running_flows.compare(view.control, asked.given, topology)
+        return msgspec.structs.replace(comparison, last_deploy=last)
 
     def open(self, order: NamedFile) -> FlowFile:
         return self.folder.open(order.name, order.is_module)

@@ -46,7 +46,7 @@ class TopologyNames:
         short_name = component_name(flow)
         if short_name in recorded.values():
             return make_unique_name(flow)
-        rivals = [one for one in self.folder.flows() if one not in recorded and component_name(one) == short_name]
+        rivals = [name for name in self.folder.flows() if name not in recorded and component_name(name) == short_name]
         owner = short_name
         if set(rivals) - {short_name} and (script := read_script(short_name)) is not None:
             owner = min(rivals, key=lambda rival: self._rank(rival, script))

@@ -19,7 +19,7 @@ def without_passwords(text: str) -> str:
 
 def has_password(text: str) -> bool:
     """Whether a URL in the text has a password before its host. A reference such as ${PASSWORD} is none."""
-    return any(not found[0].removeprefix(found[1]).startswith("${") for found in URL_PASSWORD.finditer(text))
+    return any(not match[0].removeprefix(match[1]).startswith("${") for match in URL_PASSWORD.finditer(text))
 
 
 def without_credentials(url: str) -> str:

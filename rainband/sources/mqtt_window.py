@@ -40,7 +40,10 @@ class Window:
             self.size = self.peak
 
     def note_acks(self, count: int, now: float) -> None:
-        """After a wrong size, the peak is that of an early checkpoint, which any steady flow soon reaches again."""
+        """Record that `count` messages were acknowledged.
+
+        After a wrong size, the peak is that of an early checkpoint, which any steady flow soon reaches again.
+        """
         self.unacked -= count
         self.refills_until = -inf if self.was_wrong else now + REFILL_S
         self.was_wrong = False

@@ -104,13 +104,13 @@ class StateRoute:
             yield shared
             return
         try:
-            own = self._idle.pop()
+            connection = self._idle.pop()
         except IndexError:
-            own = RpcClient(shared.seeds, shared.timeout_s, keys=shared.keys)
+            connection = RpcClient(shared.seeds, shared.timeout_s, keys=shared.keys)
         try:
-            yield own
+            yield connection
         finally:
-            self._idle.append(own)
+            self._idle.append(connection)
 
 
 def _hint(reader: StateReader, unknown: list[tuple[Any, ...]]) -> dict[str, str]:

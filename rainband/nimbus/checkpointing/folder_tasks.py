@@ -23,7 +23,7 @@ class FetchedFile(NamedTuple):
 
 
 class TaskEnded(NamedTuple):
-    """`problem` is '' if the task has succeeded."""
+    """The outcome of a FolderTask. `problem` is '' if the task has succeeded."""
 
     task: FolderTask
     problem: str = ""

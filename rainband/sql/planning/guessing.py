@@ -60,8 +60,8 @@ def guessed_columns(
     for place, name in enumerate(spout.outputs):
         types[name] = guesser.type_of([row[place] for _, row in rows], name.lower() in by_majority)
         if "VARCHAR" in types[name] or "JSON" in types[name]:
-            found = text_columns(name, [(at, row[place]) for at, row in rows], guesser.type_of, origin)
-            as_text += [column._replace(position=place + 1) for column in found]
+            mostly_numbers = text_columns(name, [(at, row[place]) for at, row in rows], guesser.type_of, origin)
+            as_text += [column._replace(position=place + 1) for column in mostly_numbers]
     return types, as_text, warn_of_last_row(rows, types, guesser, origin) if is_whole_file else []
 
 

@@ -45,7 +45,7 @@ def _align_field(field: Any, wanted: Any) -> Any:
 
 def _align_struct(given: Any, wanted: Any) -> Any:
     spellings = NestedKeys(Fields(wanted.names, optional=True)).find_spellings(tuple(given.names))
-    names = {spelling: name for name, found in spellings.items() for spelling in found}
+    names = {spelling: name for name, variants in spellings.items() for spelling in variants}
     if not len(names) == len(spellings) == sum(map(len, spellings.values())):
         raise ValueError("a field has several spellings, or a spelling several fields")
     fields = [field.with_name(names.get(field.name, field.name)) for field in given]

@@ -107,7 +107,7 @@ class CopyService:
             self._sender.begin(transfer, self._memory.cluster_id)
 
     def complete(self, beat: SupervisorHeartbeat, now: float) -> SupervisorHeartbeat:
-        """See `PartRelay.complete`."""
+        """Return the heartbeat as `PartRelay.complete` does, with this host's copy port and machine id."""
         port = 0 if self._listener is None else self._listener.port
         return msgspec.structs.replace(self.relay.complete(beat, now), copy_port=port, machine=read_machine_id())
 

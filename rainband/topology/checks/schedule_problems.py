@@ -48,7 +48,10 @@ def _find_early_end(plan: Plan, spout: ComponentPlan) -> Iterator[str]:
 
 
 def _find_repeated_totals(plan: Plan, aggregate: ComponentPlan) -> Iterator[str]:
-    """Each run ends with the totals so far, which state below would add to those of the run before."""
+    """Yield a problem if a stateful bolt reads the totals of a scheduled aggregate.
+
+    Each run ends with the totals so far, which state below would add to those of the run before.
+    """
     if any(is_scheduled(plan, plan.components[spout]) for spout in spouts_above(plan, aggregate.id)):
         for name in list_stateful_readers(aggregate, plan)[:1]:
             yield (

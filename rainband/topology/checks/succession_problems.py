@@ -13,7 +13,7 @@ from rainband.topology.source_traits import CHANGES_ONLY, describe_source
 
 def find_unknown_histories(plan: Plan) -> Iterator[str]:
     """Yield a problem for each `after` that names no spout, or closes a cycle."""
-    spouts = {name: one for name, one in plan.components.items() if one.kind == "spout"}
+    spouts = {name: component for name, component in plan.components.items() if component.kind == "spout"}
     for name, spout in spouts.items():
         if not spout.after:
             continue

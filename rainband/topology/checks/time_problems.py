@@ -24,7 +24,10 @@ def find_time_problems(declaration: Declaration, plan: Plan) -> Iterator[str]:
 
 
 def _find_missing_event_time(bolt: ComponentPlan, declaration: Declaration, plan: Plan) -> Iterator[str]:
-    """`lateness_s` shows that `event_time` was forgotten, unless a component gives the rows their time."""
+    """Yield a problem if a bolt waits for late rows that have no event time.
+
+    `lateness_s` shows that `event_time` was forgotten, unless a component gives the rows their time.
+    """
     if not (bolt.waits and bolt.lateness_s) or bolt.only_combines:
         return
     for declared in declaration.components:

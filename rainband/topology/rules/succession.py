@@ -27,7 +27,7 @@ def list_awaited(plan: Plan, spout: str) -> list[str]:
     histories = list_histories(plan, spout)
     if not histories:
         return []
-    others = [one for one in plan.components.values() if one.kind == "spout" and one.id not in histories]
+    others = [other for other in plan.components.values() if other.kind == "spout" and other.id not in histories]
     below_waiting = set[str]().union(*[plan.downstream(other.id) for other in others if other.after])
     bolts = _find_timed_by(plan, histories) - _find_timed_by(plan, [other.id for other in others]) - below_waiting
     return [*histories, *sorted(name for name in bolts if plan.components[name].waits)]
@@ -38,7 +38,7 @@ def _find_timed_by(plan: Plan, spouts: list[str]) -> set[str]:
     reached = list(spouts)
     for name in reached:  # which grows
         for bolt in plan.components.values():
-            if bolt.id not in reached and any(one.component == name and not one.is_side for one in bolt.inputs):
+            if bolt.id not in reached and any(edge.component == name and not edge.is_side for edge in bolt.inputs):
                 reached.append(bolt.id)
     return set(reached).difference(spouts)
 

@@ -132,8 +132,10 @@ class KeyEditor:
         return True
 
     def _check_missing(self) -> None:
-        found = {key for key, _ in self._taken.values()}
-        missing = [key for key, attributes in self._edit.changes.items() if attributes is None and key not in found]
+        taken_keys = {key for key, _ in self._taken.values()}
+        missing = [
+            key for key, attributes in self._edit.changes.items() if attributes is None and key not in taken_keys
+        ]
         if missing and not self._edit.missing_ok:
             shown = ", ".join([f"{key!r:.80}" for key in missing[:KEYS_SHOWN]])
             if len(missing) > KEYS_SHOWN:

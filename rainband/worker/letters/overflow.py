@@ -77,10 +77,10 @@ class OverflowFiles:
         make_local_folders(self.folder.parent, 0o700)
         make_local_folders(self.folder, 0o700)
         with locked(self.folder):
-            for task, own in by_task.items():
+            for task, task_letters in by_task.items():
                 series = f"{kind}-{task}"
-                known = self._list_ids(series, since=min(letter.id for letter in own))
-                self._append(series, [_format(letter, plan) for letter in own if letter.id not in known])
+                known = self._list_ids(series, since=min(letter.id for letter in task_letters))
+                self._append(series, [_format(letter, plan) for letter in task_letters if letter.id not in known])
 
     def summarize(self, kind: str) -> Iterator[FileSummary]:
         """Yield the summary of each file. Only those that have changed since the last call are read."""
@@ -158,10 +158,10 @@ class OverflowFiles:
         """Return the ids in the newest files of a series, back to the id `since`."""
         ids: set[str] = set()
         for path in reversed(self._list_files(series)):
-            found = {line.id for _, line in _read_lines(path) if line is not None}
-            if found and max(found) < since:
+            file_ids = {line.id for _, line in _read_lines(path) if line is not None}
+            if file_ids and max(file_ids) < since:
                 break
-            ids |= found
+            ids |= file_ids
         return ids
 
     def _append(self, series: str, lines: list[bytes]) -> None:

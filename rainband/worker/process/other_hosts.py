@@ -28,7 +28,7 @@ class OtherHosts:
         self._clients: dict[str, CopyClient] = {}
 
     def fetch(self, supervisor: str, owner: str, name: str) -> bytes:
-        """See `Fetch` in `checkpoints/copied_files.py`."""
+        """Return the file `name` of `owner` from a supervisor. For its errors, see `Fetch` in `copied_files.py`."""
         if supervisor == self._supervisor:
             if (path := find_copy(self._home.parents[1], self._home.name, name)) is None:
                 raise StoreError(f"{supervisor} has lost its copy")
@@ -55,7 +55,7 @@ class OtherHosts:
 
     def _connect(self, supervisor: str, cluster: ClusterSummary) -> CopyClient:
         if supervisor not in self._clients:
-            holder = next((one for one in cluster.supervisors if one.supervisor == supervisor), None)
+            holder = next((host for host in cluster.supervisors if host.supervisor == supervisor), None)
             if holder is None or not holder.alive or not holder.copy_port:
                 raise StoreError(f"{supervisor} is down")
             assert self._keys is not None
