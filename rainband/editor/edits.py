@@ -206,24 +206,39 @@ class Rename(Edit, frozen=True):
             raise UsageError(f"a step named {name} already exists", "Choose another name")
         if name == step.name:
             return flow.text, name
-        splices = [(one.name.start, one.name.end, name_of(name)) for one in step.statements if one.name]
+        declared = [statement.name for statement in step.statements if statement.name]
+        splices = [(token.start, token.end, name_of(name)) for token in declared]
         for reader in step.readers:
             splices += _redirected(reader, step, name)
-        for other in flow.steps.values():
-            for token in other.options.get("after", ()):
-                if token.kind == "string" and token.value.lower() == step.name.lower():
-                    splices.append((token.start, token.end, text_of(name)))
-        connector = usable_connector(step.connector)
-        kept = [connector.named, "state_name" * self.is_running] if connector else []
-        if added := [
-            f", {option} = {text_of(step.first.name.value)}" for option in kept if option and option not in step.options
-        ]:
-            end = max([value[-1].end for value in step.options.values()])
-            splices.append((end, end, "".join(added)))
+        splices += _redirect_after_options(flow, step, name)
+        splices += self._pin_old_name(step, step.first.name.value)
         text = _spliced(flow, splices)
-        if [len(one.inputs) for one in Flow(text).steps.values()] != [len(one.inputs) for one in flow.steps.values()]:
+        if _count_inputs(Flow(text)) != _count_inputs(flow):
             raise UsageError(f"a query uses the name {name} for something else", "Choose another name")
         return text, name
+
+    def _pin_old_name(self, step: Step, old_name: str) -> list[Splice]:
+        """Return the splice, if one is needed, that sets the options which default to the name of a table."""
+        connector = usable_connector(step.connector)
+        if not connector:
+            return []
+        options = [connector.named, "state_name"] if self.is_running else [connector.named]
+        missing = [option for option in options if option and option not in step.options]
+        if not missing:
+            return []
+        end = max([value[-1].end for value in step.options.values()])
+        return [(end, end, "".join([f", {option} = {text_of(old_name)}" for option in missing]))]
+
+
+def _redirect_after_options(flow: Flow, step: Step, name: str) -> list[Splice]:
+    """Return the splices that put `name` into each `after` option that names `step`."""
+    tokens = [token for other in flow.steps.values() for token in other.options.get("after", ())]
+    naming = [token for token in tokens if token.kind == "string" and token.value.lower() == step.name.lower()]
+    return [(token.start, token.end, text_of(name)) for token in naming]
+
+
+def _count_inputs(flow: Flow) -> list[int]:
+    return [len(step.inputs) for step in flow.steps.values()]
 
 
 class Delete(Edit, frozen=True):
