@@ -13,6 +13,7 @@ from typing import Any, Generic, Protocol, TypeVar
 from rainband.client.running import sleep
 from rainband.clock import SystemClock, VirtualClock
 from rainband.local.engine import Engine
+from rainband.local.last_checkpoint import hurry_last_checkpoint
 from rainband.records.heartbeats import HELD_ROWS, HELD_S
 from rainband.worker.flow.emitters import EMITS_MAX
 from rainband.worker.offloop.tracing import with_callers_trace
@@ -284,4 +285,6 @@ def make_pass(engine: Engine, now: float) -> float:
     idle_s = engine.step(now) - engine.clock.now()
     if engine.watcher is not None:
         engine.watcher.look(now, idle_s)
+        if idle_s > 0 and engine.watcher.is_ending:
+            hurry_last_checkpoint(engine.running_workers())
     return idle_s
