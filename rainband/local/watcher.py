@@ -10,6 +10,7 @@ if TYPE_CHECKING:
     from rainband.local.engine import Engine
 
 LOOK_S = 0.05
+ERRORS_S = 0.5  # further errors are news at most this often, because a file may have thousands of bad rows
 SETTLED_S = 3.0  # after the last tuple or news. By then acks and outages have reached the statistics
 
 
@@ -27,6 +28,8 @@ class NewsWatcher:
         self.look_at = 0.0
         self.next_pass_at = 0.0
         self.seen: object = None
+        self.error_count = 0
+        self.count_errors_at = 0.0
         self.changed_at = 0.0
         self.is_settled = False
         engine.watcher = self
@@ -40,9 +43,13 @@ class NewsWatcher:
         workers = self.engine.running_workers()
         spouts = [spout for worker in workers for spout in worker.wiring.local_spouts.values()]
         self.is_ending = all(spout.exhausted for spout in spouts)
-        state = [(w.state, w.user_errors.failure, sum(w.errors.total.values()), w.errors.notices) for w in workers]
-        if (self.is_ending, state) != self.seen:
-            self.seen = self.is_ending, state
+        error_count = sum([sum(worker.errors.total.values()) for worker in workers])
+        if error_count != self.error_count and now >= self.count_errors_at:
+            self.error_count = error_count
+            self.count_errors_at = now + ERRORS_S
+        state = [(worker.state, worker.user_errors.failure, worker.errors.notices) for worker in workers]
+        if (self.is_ending, self.error_count, state) != self.seen:
+            self.seen = self.is_ending, self.error_count, state
             self.changed_at, self.is_settled = now, False
             self.has_news.set()
         if not all(worker.loop.quiet_until for worker in workers) or any(spout.awaits_checkpoint for spout in spouts):
