@@ -9,12 +9,10 @@ import re
 import sys
 import traceback
 from collections.abc import Callable, Container, Iterator, Sequence
-from typing import Literal
+from itertools import zip_longest
 
 from rainband.errors import InvalidTopology, RainbandError, UsageError
 from rainband.errors.passwords import without_passwords
-
-UNLIMITED_WIDTH = 100_000  # rich would otherwise cut cells to fit a terminal
 
 
 def print_json(document: object) -> None:
@@ -153,18 +151,21 @@ def lay_out_table(
     header: Sequence[str], rows: Sequence[Sequence[str]], *, right: Container[str], gap: int = 2, min_width: int = 0
 ) -> str:
     """Align texts in columns, with `gap` blanks between them. The columns named in `right` are aligned to the right."""
-    from rich.console import Console
-    from rich.table import Table
-    from rich.text import Text
+    from rich.cells import cell_len
 
-    table = Table(box=None, padding=(0, gap, 0, 0), pad_edge=False)
-    for name in header:
-        justify: Literal["left", "right"] = "right" if name in right else "left"
-        table.add_column(Text(name.upper()), justify=justify, no_wrap=True, min_width=min_width)
-    for row in rows:
-        table.add_row(*[Text(escape_controls(cell)) for cell in row])
-    lines = Console(width=UNLIMITED_WIDTH).render_lines(table, pad=False)
-    return "\n".join("".join(segment.text for segment in line).rstrip() for line in lines)
+    lines = [line for row in ([name.upper() for name in header], *rows) for line in _split_into_lines(row)]
+    widths = [max(min_width, *map(cell_len, column)) for column in zip(*lines, strict=True)]
+
+    def pad(text: str, name: str, width: int) -> str:
+        blanks = " " * (width - cell_len(text))
+        return blanks + text if name in right else text + blanks
+
+    return "\n".join((" " * gap).join(map(pad, line, header, widths)).rstrip() for line in lines)
+
+
+def _split_into_lines(row: Sequence[str]) -> Iterator[tuple[str, ...]]:
+    """Return the cells of each line that a row takes. A cell with line breaks continues below itself."""
+    return zip_longest(*[escape_controls(cell).expandtabs().split("\n") for cell in row], fillvalue="")
 
 
 def parse_duration(text: str) -> float:

@@ -74,3 +74,8 @@ def test_an_error_in_json_has_the_warnings_before_it(capsys):
 def test_a_table_aligns_wide_characters_and_keeps_markup_as_text():
     table = output.format_table([("売上", 5), ("[red]x", 1200)], ("name", "rows"))
     assert table.splitlines() == ["NAME     ROWS", "売上        5", "[red]x  1,200"]
+
+
+def test_a_cell_with_line_breaks_continues_below_itself():
+    table = output.format_table([("one\ntwo\tb", 5), ("\x1b[2J", 10)], ("error", "n"))
+    assert table.splitlines() == ["ERROR       N", "one         5", "two     b", "\\x1b[2J    10"]
