@@ -587,7 +587,7 @@ def slot_forgets_its_process() -> None:
     ) -> slot.SlotStep:
         if event.topology is None:
             return real(state, event, now, limits)
-        return slot._start_over(replace(state, wanted=event.topology))
+        return slot._start_over(slot.replace(state, wanted=event.topology))
 
     for at in (slot.SlotPhase.RUNNING, slot.SlotPhase.STARTING):
         slot.TABLE[at, slot.TopologyWanted] = want_other

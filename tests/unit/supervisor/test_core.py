@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 import msgspec
 import pytest
+from msgspec.structs import replace
 
 from rainband.host.messages import Assign, CheckpointDone, PeerDied, PeerLoading
 from rainband.records.checkpoints import Checkpoint, PacedCheckpoint

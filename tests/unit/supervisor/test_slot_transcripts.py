@@ -5,11 +5,11 @@ RAINBAND_REWRITE=1 writes them anew; the difference is then read by a person.
 
 from __future__ import annotations
 
-import dataclasses
 import os
 from pathlib import Path
 
 import pytest
+from msgspec.structs import asdict
 
 from rainband.supervisor import slot as machine
 from rainband.supervisor.slot import SlotState, step
@@ -31,7 +31,7 @@ def show(before: SlotState, after: SlotState, actions: tuple[machine.SlotAction,
     if after.due < 1e9 and after.due != before.due:
         lines[0] += f"  due in {after.due - now:g} s"
     for action in actions:
-        fields = " ".join(f"{f.name}={getattr(action, f.name)}" for f in dataclasses.fields(action))
+        fields = " ".join(f"{name}={value}" for name, value in asdict(action).items())
         lines.append(f"  {type(action).__name__} {fields}".rstrip())
     return lines
 
