@@ -67,6 +67,12 @@ class Frame(NamedTuple):
         return client.get_schema_by_guid(str(UUID(bytes=self.prefix[1:])), form)
 
 
+def key_of_frame(data: bytes) -> object:
+    """Return what tells the frames of messages apart. That takes far less time than making a `Frame` of each."""
+    prefix = bytes(data[: ID_BYTES.get(bytes(data[:1]), 0)])
+    return (prefix, data.topic, data.part) if isinstance(data, TopicBytes) else prefix
+
+
 def deserialize(deserializer: Any, data: bytes) -> Any:
     """Call a deserializer of confluent-kafka that has the `reading_settings`."""
     message = data if isinstance(data, TopicBytes) else TopicBytes()
