@@ -58,6 +58,8 @@ class VirtualClock:
 
 def to_seconds(moment: object) -> float | None:
     """A moment as seconds since 1970. None if it is not a time: a datetime without a time zone, for example, or NaN."""
+    if type(moment) is float:  # the usual case, for which the test for Real is slow
+        return moment if math.isfinite(moment) else None
     if isinstance(moment, datetime):
         return None if moment.tzinfo is None else moment.timestamp()
     # Real includes numpy's numbers.

@@ -9,7 +9,7 @@ No tuple is late. One that is behind the watermark is executed at once.
 
 from __future__ import annotations
 
-from rainband.state.timers import Alarms, Lookahead, Timers
+from rainband.state.timers import Timers
 from rainband.topology.tuples import Tuple
 from rainband.worker.bolts.keys import KeySelector
 
@@ -44,18 +44,19 @@ class KeyTimerOrder(TimerOrder):
     def __init__(self, timers: Timers, keys: KeySelector) -> None:
         self.timers = timers
         self.keys = keys
-        self.lookahead = Lookahead(Alarms(timers.rows))
-        timers.lookahead = self.lookahead
+        self.lookahead = timers.start_lookahead()
         self.waiting_by_key: dict[object, int] = {}
         self.added_since_review = 0
 
     def must_wait(self, tup: Tuple) -> bool:
-        if self.waiting_by_key and self.keys.key_of(tup) in self.waiting_by_key:
-            return True
-        return self.has_timer_before(tup)
+        key = self.keys.key_of(tup)
+        return key in self.waiting_by_key or self.key_has_timer_before(key, tup.time)
 
     def has_timer_before(self, tup: Tuple) -> bool:
-        return self.timers.next_at() < tup.time and self.lookahead.has_before(self.keys.key_of(tup), tup.time)
+        return self.key_has_timer_before(self.keys.key_of(tup), tup.time)
+
+    def key_has_timer_before(self, key: object, time: float) -> bool:
+        return self.timers.next_at() < time and self.lookahead.has_before(key, time)
 
     def add_waiting(self, tup: Tuple) -> None:
         key = self.keys.key_of(tup)
