@@ -87,6 +87,27 @@ def test_each_part_is_copied_compared_and_checked(hold):
     assert "cannot be pickled" in problem_of(value)
 
 
+@dataclass(frozen=True)
+class FrozenWithDict:
+    part: Any
+
+
+@pytest.mark.parametrize("hold", [Plain, FrozenWithDict, HOLDERS["Counter"], HOLDERS["defaultdict"]])
+def test_the_copy_of_a_flat_value_is_independent(hold):
+    value = hold(1)
+    made = copied(value)
+    assert same(made, value)
+    (made if isinstance(made, dict) else vars(made))["added"] = 2
+    assert same(value, hold(1))
+
+
+def test_a_mapping_that_contains_itself_keeps_its_cycle():
+    value = defaultdict(int)
+    value["self"] = value
+    made = copied(value)
+    assert made["self"] is made is not value
+
+
 def test_only_classes_with_hooks_are_left_to_copy_and_pickle():
     kinds = [Plain, Slotted, Frozen, Attrs, Struct, Record, Model, numpy.ndarray, numpy.float64, Cached, ValueError]
     assert [kind for kind in kinds if form_of(kind).shape == OPAQUE] == [Cached, ValueError]
