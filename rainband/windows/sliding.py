@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_left
+from functools import lru_cache
 from math import nan
 from typing import Any, Final
 
@@ -24,10 +25,13 @@ class Pane:
         start, end = kind.pane(time)
         self.start = start
         self.end = end
-        first = kind.first_ending_after(time)
+        self.first_number = kind._first_open(time)
+        last_number = kind._last_started(time)
+        self.window_count = int(last_number - self.first_number) + 1
+        first = kind._span(self.first_number)
         self.first_start = first[0]
         self.first_end = first[1]
-        self.last_end = kind._last_starting_by(time)[1]
+        self.last_end = kind._span(last_number)[1]
         self.block: object = (BLOCK, block_number(kind, start))
 
 
@@ -40,6 +44,7 @@ class SlidingPanes:
         self.overlap = round(kind.size_s / kind.every_s)  # about how many windows a tuple is in
         self.latest: Pane | None = None
         self.by_step: dict[float, list[Pane]] = {}
+        self.span_of: Any = lru_cache(STEPS_CACHED)(kind._span)
         self.ended = self.next_start = nan
 
     def pane_of(self, time: float) -> Pane:
@@ -58,6 +63,19 @@ class SlidingPanes:
                 return pane
         panes.append(Pane(self.kind, time))
         return panes[-1]
+
+    def windows_without(self, pane: Pane, time: float) -> list[Any]:
+        """The windows of a pane that do not contain `time`, earliest first. They are its first or its last ones."""
+        spans: list[Any] = []
+        is_later = time > pane.start
+        for count in range(pane.window_count):
+            span = self.span_of(pane.first_number + (count if is_later else pane.window_count - 1 - count))
+            if span[0] <= time < span[1]:
+                break
+            spans.append(span)
+        if not is_later:
+            spans.reverse()
+        return spans
 
     def start_after(self, end: float) -> float:
         """The start of the window that follows the one with this end. No later window contains an earlier time."""

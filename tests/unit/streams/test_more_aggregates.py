@@ -208,3 +208,9 @@ def test_an_outer_join_emits_what_is_unmatched_on_either_side(match_none, with_n
     pairs = run_stream(shown.outer_join(clicked, (0, timedelta(seconds=2)), lateness_s=0, match_none=match_none))
     times = [(pair.left and pair.left["at"], pair.right and pair.right["at"]) for pair in pairs]
     assert sorted(times, key=repr) == sorted([(0, 2), (1, None), (None, 4), *with_none], key=repr)
+
+
+def test_a_mean_that_overflows_fails_its_element_also_if_only_final_follows():
+    numbers = StreamBuilder("large").source([1, 10**400, 3]).key_by(lambda number: "all")
+    summary = numbers.agg({"mean": (abs, "mean")}).final()
+    assert list(run_stream(summary, raise_errors=False)) == [("all", {"mean": 2.0})]
