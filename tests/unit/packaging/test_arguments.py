@@ -6,6 +6,7 @@ import pytest
 
 from rainband.errors import UsageError
 from rainband.packaging.arguments import bind_words
+from rainband.packaging.userfile import load_topology
 
 
 def typed(send: bool = False, limit: "int | None" = None, *, table_name="dev"):
@@ -69,3 +70,22 @@ def test_a_name_that_is_taken_as_text_gets_a_warning(caplog):
 def test_mistakes_are_rejected(line, message):
     with pytest.raises(UsageError, match=message):
         call(typed, line)
+
+
+LISTING_JOB = """
+from rainband.streams import StreamBuilder
+
+def topology(parts: list[str] = {default}):
+    builder = StreamBuilder("-".join(["job", *parts]))
+    builder.source([1]).print()
+    return builder.create_topology()
+"""
+
+
+@pytest.mark.parametrize(
+    ("default", "words", "name"), [('["a", "b"]', [], "job-a-b"), ('["a"]', ["c"], "job-c"), ("None", [], "job")]
+)
+def test_a_list_of_all_words_keeps_its_default_without_any(tmp_path, default, words, name):
+    path = tmp_path / "listing_job.py"
+    path.write_text(LISTING_JOB.format(default=default))
+    assert load_topology(path, arguments=words).name == name
