@@ -2,12 +2,15 @@
 
 old: orders -> total       new: orders -> filter -> total       they wait in `filter` instead
 old: orders -> filter -> total       new: orders -> total       their elements are unpacked into fields
+
+Each side of a stream's join is treated like that.
 """
 
 from __future__ import annotations
 
+from rainband.checkpoints.join_sides import is_direct
 from rainband.checkpoints.mapping import StateMapping
-from rainband.topology.plan import ComponentPlan, consumers_of
+from rainband.topology.plan import ComponentPlan, InputPlan, consumers_of
 
 Address = tuple[str, str]
 """A component and one of its streams."""
@@ -22,6 +25,7 @@ class WaitingInputs:
         self._mapping = mapping
         self._old = old
         self._new = new
+        self._is_join = old.is_stream_join and new.is_stream_join
 
     def match(self, address: Address, is_result: bool = False) -> Address | None:
         """Return the input that continues an old one. Below a renamed or inserted bolt, it has the same fields.
@@ -39,6 +43,9 @@ class WaitingInputs:
             return successor
         old_inputs = [(source.component, source.stream) for source in self._old.inputs]
         fitting = list(fields_by_input)
+        if self._is_join:
+            side = [(source.component, source.stream) for source in self._list_candidates(address)]
+            fitting = [new for new in side if is_direct(new[1]) == is_direct(address[1])]
         if not is_result:
             continued = {(mapping.component(component), stream) for component, stream in old_inputs}
             fitting = [new for new in fitting if new not in continued and fields_by_input[new].issuperset(fields)]
@@ -56,41 +63,56 @@ class WaitingInputs:
         sender = old.components[address[0]]
         if not (self._new.is_step and sender.is_step and sender.streams[address[1]].fields[-1:] == (WHOLE_ELEMENT,)):
             return None
-        source, *others = self._new.inputs
-        if others or self._mapping.new.components[source.component].is_step:
+        candidates = self._list_candidates(address)
+        if len(candidates) != 1 or self._mapping.new.components[candidates[0].component].is_step:
             return None
+        (source,) = candidates
         above = {self._mapping.component(name) for name in old.components if sender.id in old.downstream(name)}
         return (source.component, source.stream) if source.component in above else None
 
     def find_inserted_step(self) -> ComponentPlan | None:
-        """Return the new step that now reads the only input of a stream's step, if that cannot take its old tuples.
+        """As `find_step_for`, for a step with only one input."""
+        if len(self._old.inputs) != 1:
+            return None
+        (source,) = self._old.inputs
+        return self.find_step_for((source.component, source.stream))
+
+    def find_step_for(self, address: Address) -> ComponentPlan | None:
+        """Return the new step that now reads an input of a stream's step, if that cannot take its old tuples.
 
         They wait there instead. So it must lead nowhere else, where they would arrive for a second time.
         """
-        if not (self._old.is_step and self._new.is_step and len(self._old.inputs) == 1):
+        has_one_path = self._is_join or len(self._old.inputs) == 1
+        if not (self._old.is_step and self._new.is_step and has_one_path) or self._can_take(address):
             return None
         mapping = self._mapping
-        (source,) = self._old.inputs
-        if self._can_take((source.component, source.stream)):
-            return None
-        wanted = [(mapping.component(source.component), source.stream)]
+        wanted = [(mapping.component(address[0]), address[1])]
         continued = {mapping.component(name) for name in mapping.old.components}
         consumers = consumers_of(mapping.new.components)
         reader = self._new
-        while len(senders := {source.component for source in reader.inputs}) == 1:
+        inputs = self._list_candidates(address)
+        while len(senders := {source.component for source in inputs}) == 1:
             step = mapping.new.components[senders.pop()]
             if step.id in continued or step.stateful or not step.is_step or consumers[step.id] != [reader.id]:
                 break
             if [(source.component, source.stream) for source in step.inputs] == wanted:
                 return step
             reader = step
+            inputs = step.inputs
         return None
 
     def may_strand_tuples(self) -> bool:
         """Whether the tuples of an old input would have nowhere to go."""
         sources = [source for source in self._old.inputs if (source.component, "") not in self._mapping.dropped]
         addresses = [(source.component, source.stream) for source in sources if not source.combines]
-        return not all(map(self._can_take, addresses)) and self.find_inserted_step() is None
+        return not all(self._can_take(address) or self.find_step_for(address) for address in addresses)
+
+    def _list_candidates(self, address: Address) -> tuple[InputPlan, ...]:
+        """Return the new inputs that may continue an old one. The rows of a join must stay on their side."""
+        if not self._is_join:
+            return self._new.inputs
+        side = [(source.component, source.stream) for source in self._old.inputs].index(address)
+        return self._new.inputs[side : side + 1]
 
     def _can_take(self, address: Address) -> bool:
         return (self.match(address) or self.match_removed_step(address)) is not None

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from rainband.checkpoints.join_sides import find_absorbing_join
 from rainband.checkpoints.mapping import StateMapping
 from rainband.checkpoints.moved_functions import find_moved_function
 from rainband.checkpoints.waiting_inputs import WaitingInputs, advise_on_stranded_tuples
@@ -19,7 +20,7 @@ def predict_stranded_rows(mapping: StateMapping, statistics: Statistics) -> Iter
         counts = statistics.components.get(name)
         if counts is None or old.kind != "bolt" or name in refused or (name, "") in mapping.dropped:
             continue
-        if not has_waiting_rows(counts) or old.sink_key is not None:
+        if not has_waiting_rows(counts) or old.sink_key is not None or find_absorbing_join(mapping, name):
             continue
         new = mapping.new.components.get(mapping.component(name))
         if new is None or WaitingInputs(mapping, old, new).may_strand_tuples():

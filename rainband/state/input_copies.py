@@ -89,6 +89,11 @@ def copy_object(value: Any, kind: Any, depth: int) -> object:
     return copy
 
 
+def is_frozen(value: Any) -> bool:
+    """Whether it is a scalar, or a `Tuple` of scalars. No code can modify those."""
+    return is_flat_row(value._values, SCALAR_TYPES) if isinstance(value, Tuple) else is_scalar(value)
+
+
 class InputCopier:
     """Prepares values for the user code of the task with this `context`. Without one, it passes them on as they are."""
 
@@ -101,11 +106,15 @@ class InputCopier:
 
     def copy_stored(self, value: Any, role: str = "") -> Any:
         """Copy a value that the task keeps, and watch the parts that stay shared."""
+        if self.context is None or is_frozen(value):
+            return value
         self.watch(value, role)
         return self.copy(value)
 
     def copy_table_row(self, row: Any) -> Any:
         """Copy only the top level, because a row may be large, and is read many times."""
+        if is_frozen(row):
+            return row
         self.watch(row, "a table's row")
         return copy_input(row, SHALLOW) if self.is_on or type(row) is dict else row
 

@@ -98,7 +98,7 @@ class FinalBuilder(TopologyBuilder):
         )
         routes = [choose_route(assembled, address) for address in assembled.inputs]
         for address, route in zip(assembled.inputs, routes, strict=True):
-            subscribe(declarer, address, route, assembled.key)
+            subscribe(declarer, address, route, assembled.source_keys.get(address[0], assembled.key))
         declared = self._components[-1]
         self._components[-1] = replace(
             declared,

@@ -8,6 +8,8 @@ all that came from it. That is possible only if its rows go nowhere but into the
 
     prices.csv -> map -> count -> table of a join     read again, and the count and the table start empty
     prices.csv -> table of a join, and a sink         continued, because the sink would get its rows twice
+
+A local run keeps a table that is certain to be the same: see local/table_versions.py.
 """
 
 from __future__ import annotations

@@ -140,6 +140,8 @@ def topology(rows: str, out: str, follow: bool):
     orders = sources[WithDefault]
     by_buyer = orders.key_by("buyer")
     cents = by_buyer.map(operator.attrgetter("cents"))
+    plain, packed = sources[Plain].key_by("buyer"), sources[Packed].key_by("buyer")
+    source_pairs = plain.outer_join(packed, (1, 4), lateness_s=0, name="source-pairs")
     results |= {
         "per_row": by_buyer.map_with_state(add_cents, 0, name="running"),
         "minutes": by_buyer.window(Tumbling(60), lateness_s=0).sum("cents", name="minutes"),
@@ -148,6 +150,7 @@ def topology(rows: str, out: str, follow: bool):
         "several": by_buyer.window(Tumbling(60), lateness_s=0).agg(STATISTICS, name="several"),
         "largest": by_buyer.window(Tumbling(60), lateness_s=0).max_by("cents", name="largest").map(describe_largest),
         "pairs": by_buyer.outer_join(sources[Named].key_by("buyer"), (1, 4), lateness_s=0).map(list_seconds),
+        "source_pairs": source_pairs.map(list_seconds),
         "recent": by_buyer.window(Last(5, every=1)).sum("cents", name="recent"),
         "sorted_totals": by_buyer.map_with_state(add_cents, 0, lateness_s=30, name="sorted-totals"),
         "calls": orders.map(double_cents, name="calls"),

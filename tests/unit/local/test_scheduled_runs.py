@@ -1,5 +1,6 @@
 """Several scheduled runs give the results of one run, because the end of each leaves later work in the state."""
 
+from ast import literal_eval
 from collections import Counter
 from math import inf
 from random import Random
@@ -377,6 +378,27 @@ def test_each_run_reads_a_finite_table_again(tmp_path, seed, table, config):
         with restless(seed):
             assert nights.run(collect(builder, priced), kill_after_s=0.05 if night else None) == expected
         assert nights.notices == []
+
+
+@pytest.mark.slow
+def test_a_state_directory_keeps_a_table_only_while_nothing_can_have_changed_it(tmp_path):
+    def run_night(night, steps=lambda prices: prices, **options):
+        builder = StreamBuilder("shop", {KEEP_OPEN: True})
+        rows = [(earlier, "tea") for earlier in range(night + 1)]
+        orders = builder.source(CatchingUp(rows, outputs=["night", "item"]), name="orders").key_by("item")
+        prices = steps(builder.source(FileSpout(tmp_path / "prices.csv"), name="prices"))
+        priced = orders.latest_join(prices.key_by("item")).map(lambda pair: (pair.left["night"], pair.right["cents"]))
+        with LocalCluster(state=tmp_path / "state") as cluster:
+            running = cluster.submit(collect(builder, priced), **options)
+            rows_read = running.wait_drained(200).components["prices"].emitted
+            return dict(map(literal_eval, find_results(running)))[night], rows_read
+
+    (tmp_path / "prices.csv").write_text("item,cents\ntea,300\n")
+    assert [run_night(0), run_night(1)] == [("300", 1), ("300", 0)]
+    assert run_night(2, drop_state=["lookup"]) == ("300", 1)
+    (tmp_path / "prices.csv").write_text("item,cents\ntea,400\n")
+    assert [run_night(3), run_night(4)] == [("400", 1), ("400", 0)]
+    assert [run_night(night, lambda prices: prices.map(dict)) for night in (5, 6)] == [("400", 1), ("400", 1)]
 
 
 def test_a_table_that_also_feeds_a_sink_is_continued(tmp_path):
