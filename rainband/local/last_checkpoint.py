@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from rainband.worker.bolts.sinks import SinkProcessor
 from rainband.worker.worker import Worker
@@ -10,8 +10,12 @@ from rainband.worker.worker import Worker
 
 def hurry_last_checkpoint(workers: Sequence[Worker]) -> None:
     """After the end of the input, start a checkpoint if rows are waiting for nothing else."""
-    if not _is_only_checkpoint_awaited(workers):
-        return
+    if _is_only_checkpoint_awaited(workers):
+        hurry_checkpoints(workers)
+
+
+def hurry_checkpoints(workers: Iterable[Worker]) -> None:
+    """Start a checkpoint in each worker that has unsaved work, unless one is under way."""
     for worker in workers:
         checkpoints = worker.keeper.checkpoints
         if checkpoints is not None and checkpoints.has_unsaved_work and checkpoints.confirmed == checkpoints.number:
