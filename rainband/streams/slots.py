@@ -37,6 +37,7 @@ class Slot:
     def __init__(self, name: str, part: Any) -> None:
         self.name = name
         self.part = part
+        self.merge = part.merge
         self.getter = Getter(part.function)
         self.counts: bool = part.name == "count"
         self.is_mean: bool = part.name == "mean"
@@ -71,15 +72,19 @@ class TaskSlots:
         self.outputs = [(name, slots[slot]) for name, slot in slot_by_name.items()]
         self.report_missing = report_missing
 
-    def partial_at(self, time: object, element: Any) -> dict[str, Any]:
-        partials: dict[str, Any] = {}
+    def add_at(self, known: dict[str, Any] | None, time: object, element: Any) -> dict[str, Any]:
+        """Return `known` with an element added, as `merge_pair` would. It is None before the first element."""
+        added: dict[str, Any] = {}
         for slot in self.slots:
             try:
-                partials[slot.name] = slot.partial_at(time, element)
+                partial = slot.partial_at(time, element)
+                old = None if known is None else known.get(slot.name, MISSING)
+                if old is not MISSING:
+                    added[slot.name] = merge_values(slot.merge, old, partial)
             except Exception as error:
                 error.add_note(f"in {slot.name} of agg()")
                 raise
-        return partials
+        return added
 
     def result(self, known: dict[str, Any]) -> dict[str, Any]:
         results: dict[str, Any] = {}

@@ -57,6 +57,8 @@ def test_a_slot_that_one_pane_lacks_is_missing():
     older = {"count()": 1}
     assert aggregate.merge_all(whole, [whole, older], []) == {"count()": 3}
     assert aggregate.merge_all(older, [whole, whole], []) == {"count()": 3}
+    aggregate.open(None)
+    assert aggregate.add_at(older, 0.0, {"n": 5}) == {"count()": 2}
     assert merge_slots(aggregate.parts, whole, older) == {"count()": 2}
 
 
