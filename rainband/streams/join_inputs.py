@@ -1,16 +1,20 @@
 """Lets a join read a source without a `key_by` bolt between them.
 
 The join gives such a tuple the form in which that bolt would have sent it: (key, element), on the stream "left" or
-"right". So its state and its letters are the same either way, and a deploy can add or remove steps before it.
+"right". So its letters are the same either way, and a deploy can add or remove steps before it.
+
+Only an interval join keeps a tuple that is its own element as it is, because checkpoints would pay for the second
+layer. Such a tuple needs nothing else to be read, and the list that it is in gives its side.
 """
 
 from __future__ import annotations
 
 from typing import Any, Final
 
-from rainband.joins.operator import JoinOperator
+from rainband.joins.key_types import bare
+from rainband.joins.operator import KEPT_ROW, JoinOperator
 from rainband.streams.elements import PAIR, packed
-from rainband.streams.links import Reader, interned
+from rainband.streams.links import Chain, Reader, interned
 from rainband.streams.program import DirectSide
 from rainband.topology.tuples import Source, TimedTuple, Tuple, make_tuple
 
@@ -20,6 +24,11 @@ NO_STREAM: Final = -1  # as the number of a stream that no plan has
 def is_left(tup: Tuple) -> bool:
     """By its stream, because the steps before may have had other names when the tuple was stored."""
     return tup._source.stream.startswith("left")
+
+
+def is_from_source(tup: Tuple) -> bool:
+    """Whether it is a source's own tuple, and not (key, element)."""
+    return tup._source.stream == "default"
 
 
 def make_sendable(tup: Tuple) -> Tuple:
@@ -34,15 +43,21 @@ class SideReader:
     """Makes keyed tuples of those of one source."""
 
     def __init__(self, side: DirectSide) -> None:
+        self.spout = side.spout
         self.stream = side.stream
         self.key_fields = interned(side.key_fields)
         self.reader = Reader(side.inlet)
+        self.has_tuples = side.inlet.of is Tuple and side.inlet.converter is None and side.inlet.model is None
         self.keyed_source: Source | None = None
+
+    def read_key(self, tup: Tuple) -> Any:
+        """Raises KeyError for a tuple of another source."""
+        fields = self.key_fields
+        return tup[fields[0]] if len(fields) == 1 else tuple([tup[name] for name in fields])
 
     def add_key(self, tup: Tuple) -> Tuple:
         """Raises if the values do not fit the source's model."""
-        fields = self.key_fields
-        key = tup[fields[0]] if len(fields) == 1 else tuple([tup[name] for name in fields])
+        key = self.read_key(tup)
         element = self.reader.read(tup)
         source = self.find_source(tup._source)
         if source.timed:
@@ -62,14 +77,22 @@ class JoinInputs:
     """The inputs of a join, of which the `direct` ones are sources."""
 
     def __init__(self, direct: tuple[DirectSide, ...]) -> None:
-        self.readers = {side.spout: SideReader(side) for side in direct}
+        readers = {side.stream: SideReader(side) for side in direct}
+        self.left = readers.get("left")
+        self.right = readers.get("right")
+
+    def find_reader(self, tup: Tuple) -> SideReader | None:
+        """Return that of a new tuple, or None if it is keyed already."""
+        if not is_from_source(tup):
+            return None
+        return self.left if self.left is not None and self.left.spout == tup._source.component else self.right
 
     def as_keyed(self, tup: Tuple) -> Tuple:
-        reader = self.readers.get(tup._source.component)
+        reader = self.find_reader(tup)
         return tup if reader is None else reader.add_key(tup)
 
     def as_letter(self, tup: Tuple) -> Tuple:
-        """Return what to store of an input whose call has failed."""
+        """Return what to store of an input that has failed or is late."""
         try:
             return make_sendable(self.as_keyed(tup))
         except Exception:  # it has no element, which is why the call has failed
@@ -87,8 +110,11 @@ class IntervalOperator(JoinOperator):
         """A source may get the generated name of the other one, so only `checkpoints/bases.py` can tell a swap."""
         return {} if self.bolt.direct_sides else super().describe_sides()
 
+    def has_match(self) -> bool:
+        return True
+
     def is_left(self, tup: Tuple) -> bool:
-        return is_left(tup)
+        return tup._source.component == self.left[0] if is_from_source(tup) else is_left(tup)
 
     def reach_s(self, is_left: bool) -> float:
         """Read `within_s` only once, because no code of the user's can change it."""
@@ -97,10 +123,33 @@ class IntervalOperator(JoinOperator):
         return self.high_s if is_left else -self.low_s
 
     def receive(self, tup: Tuple) -> None:
-        super().receive(self.join_inputs.as_keyed(tup))
+        reader = self.join_inputs.find_reader(tup)
+        super().receive(tup if reader is None or reader.has_tuples else reader.add_key(tup))
+
+    def report_pair(self, left: Tuple, right: Tuple) -> None:
+        chain: Chain = self.bolt.chain
+        chain.push_pair(self.find_key(left, self.join_inputs.left), left, right, KEPT_ROW)
+
+    def report_unmatched(self, tup: Tuple, is_left: bool) -> None:
+        chain: Chain = self.bolt.chain
+        if is_left:
+            chain.push_pair(self.find_key(tup, self.join_inputs.left), tup, None)
+        elif self.bolt.reports_right:
+            chain.push_pair(self.find_key(tup, self.join_inputs.right), None, tup)
+
+    def find_key(self, tup: Tuple, reader: SideReader | None) -> Any:
+        """Return the key as the tuple has it, since that of the call may be an equal one, such as 7.0 for 7."""
+        if not is_from_source(tup):
+            return tup._values[0]
+        try:
+            if reader is not None:
+                return reader.read_key(tup)
+        except KeyError:
+            pass
+        return bare(self.bolt.key)  # a deploy has changed the input since the tuple was stored
 
     def send_late(self, tup: Tuple) -> None:
-        super().send_late(make_sendable(tup))
+        super().send_late(self.join_inputs.as_letter(tup))
 
     def letter_tuple(self, tup: Tuple) -> Tuple:
         return self.join_inputs.as_letter(tup)
