@@ -14,7 +14,6 @@ from rainband.streams.operators import TRUNCATIONS
 from rainband.streams.split_steps import ForwardGrouping, warnings_of_copies
 from rainband.streams.stateful import Lookup
 from rainband.streams.steps import SOURCE, Address
-from rainband.topology.builder import BoltDeclarer
 from rainband.topology.declared import DeclaredComponent, Sizing
 from rainband.topology.divisions import ORDERED
 
@@ -32,6 +31,7 @@ class Route(Enum):
 
 
 def choose_route(assembled: Assembled, address: Address) -> Route:
+    """Return the route for the bolt's input at `address`."""
     bolt = assembled.bolt
     _, stream = address
     if stream == TRUNCATIONS and isinstance(bolt, Lookup):
@@ -117,7 +117,8 @@ class FinalBuilder(TopologyBuilder):
         )
 
 
-def subscribe(declarer: BoltDeclarer, address: Address, route: Route, key: tuple[str, ...]) -> None:
+def subscribe(declarer: Any, address: Address, route: Route, key: tuple[str, ...]) -> None:
+    """Subscribe a bolt to `address`, with the grouping that stands for `route`."""
     component, stream = address
     match route:
         case Route.ALL:
