@@ -140,8 +140,12 @@ def topology(rows: str, out: str, follow: bool):
     orders = sources[WithDefault]
     by_buyer = orders.key_by("buyer")
     cents = by_buyer.map(operator.attrgetter("cents"))
-    plain, packed = sources[Plain].key_by("buyer"), sources[Packed].key_by("buyer")
-    source_pairs = plain.outer_join(packed, (1, 4), lateness_s=0, name="source-pairs")
+    sides = []
+    for model in Plain, Packed:  # sources that only a join reads
+        spout = FileSpout(rows, of=model, event_time="second", follow=follow)
+        spout.idle_s = 3600
+        sides.append(builder.source(spout, name=f"joined-{model.__name__.lower()}").key_by("buyer"))
+    source_pairs = sides[0].outer_join(sides[1], (1, 4), lateness_s=0, name="source-pairs")
     results |= {
         "per_row": by_buyer.map_with_state(add_cents, 0, name="running"),
         "minutes": by_buyer.window(Tumbling(60), lateness_s=0).sum("cents", name="minutes"),
