@@ -26,7 +26,9 @@ def with_table_versions(topology: Topology) -> Topology:
             continue
         uses = _list_uses(plan, name, reread)
         if uses and (files := spout._list_file_versions()):
-            version = make_digest([VERSION, plan.components[name].digest, name, files, uses])
+            joins: list[Any] = [topology.components[join] for _, join, _ in uses]
+            keeps_none = [join.match_none for join in joins]  # otherwise a join stores no row whose key has a None
+            version = make_digest([VERSION, plan.components[name].digest, name, files, uses, keeps_none])
             versions |= dict.fromkeys([name, *[step for step, _, _ in uses]], version)
     return topology._with_table_versions(versions) if versions else topology
 

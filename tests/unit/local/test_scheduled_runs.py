@@ -401,6 +401,24 @@ def test_a_state_directory_keeps_a_table_only_while_nothing_can_have_changed_it(
     assert [run_night(night, lambda prices: prices.map(dict)) for night in (5, 6)] == [("400", 1), ("400", 1)]
 
 
+@pytest.mark.slow
+def test_a_kept_table_is_read_again_once_none_is_a_key(tmp_path):
+    def run_night(night, match_none):
+        builder = StreamBuilder("shop", {KEEP_OPEN: True})
+        rows = [(earlier, None) for earlier in range(night + 1)]
+        orders = builder.source(CatchingUp(rows, outputs=["night", "item"]), name="orders").key_by("item")
+        prices = builder.source(FileSpout(tmp_path / "prices.jsonl"), name="prices").key_by("item")
+        pairs = orders.latest_join(prices, match_none=match_none)
+        priced = pairs.map(lambda pair: (pair.left["night"], pair.right and pair.right["cents"]))
+        with LocalCluster(state=tmp_path / "state") as cluster:
+            running = cluster.submit(collect(builder, priced))
+            running.wait_drained(200)
+            return dict(map(literal_eval, find_results(running)))[night]
+
+    (tmp_path / "prices.jsonl").write_text('{"item": null, "cents": 300}\n')
+    assert [run_night(0, match_none=False), run_night(1, match_none=True)] == [None, 300]
+
+
 def test_a_table_that_also_feeds_a_sink_is_continued(tmp_path):
     nights = Nights(tmp_path)
     for _ in range(2):
