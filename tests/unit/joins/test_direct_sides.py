@@ -163,6 +163,28 @@ def test_a_bad_key_does_not_keep_a_row_from_another_reader_of_its_source():
         assert [row["n"] for row in job.written("archive")] == [7]
 
 
+def test_the_letter_of_a_removed_key_by_bolt_passes_a_step_that_mends_its_key():
+    def build(*, key_by_name=None, is_archived=False, is_mended=False):
+        builder = StreamBuilder("shop")
+        clicks, orders = read(builder, "clicks", ["user"]), read(builder, "orders", ["buyer"])
+        if is_archived:
+            clicks.write(FileSink("archive"), name="archive")
+        if is_mended:
+            clicks = clicks.map(lambda click: {"user": click["user"][0], "n": click["n"]}, name="mend")
+        pairs = clicks.key_by("user", name=key_by_name).join(orders.key_by("buyer"), (0, 10), 0, name="pairs")
+        pairs.map(describe).write(FileSink("out"), name="out")
+        return builder.create_topology()
+
+    with drive_topology(build(key_by_name="by-user"), raise_errors=False) as job:
+        job.send("orders", ["u1", 1, T0])
+        job.send("clicks", [["u1"], 7, T0])
+        job.deploy(build())
+        job.deploy(build(is_archived=True, is_mended=True))
+        job.replay_dead_letters()
+        assert finish(job) == [(7, 1)]
+        assert job.written("archive") == []
+
+
 def test_a_deploy_refuses_another_key():
     with drive_topology(shop()) as job:
         for keys in TWO_FIELDS, (("user",), ("store",)):
