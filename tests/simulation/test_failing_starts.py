@@ -1,8 +1,7 @@
 """Hosts on which a start hangs, or on which every row crashes the worker. All laws are checked meanwhile."""
 
-from dataclasses import replace
-
 import pytest
+from msgspec.structs import replace
 
 from rainband.nimbus.deploys.lifecycle import Phase
 from rainband.records.drains import Drain
