@@ -118,8 +118,11 @@ def test_a_form_rewrites_only_its_own_statement_and_keeps_its_comments(seed):
     for script in scripts():
         flow = Flow(text := disguised(script, random))
         steps = list(flow.steps.values())
-        for step in steps if len(text) < 6000 else random.sample(steps, min(4, len(steps))):
+        sample = steps if len(text) < 6000 else random.sample(steps, min(4, len(steps)))
+        for step in steps:
             kind, values = step.form
+            if kind in filled and step not in sample:
+                continue
             form = KINDS[kind].form if step.is_view else connector_forms().get((values.get("connector"), kind))
             fields = [one for one in (form.fields if form else ()) if one.name in values or one.name.startswith(OPTION)]
             fields = [one for one in fields if one.kind != "input"]
