@@ -8,7 +8,7 @@ import pytest
 
 from benchmarks import report
 from benchmarks.common_jobs.catalogue import JOBS
-from benchmarks.pages import DETAILS_TEMPLATE, TEMPLATE, page, readme, short
+from benchmarks.pages import DETAILS_TEMPLATE, README_TEMPLATE, TEMPLATE, list_releases, page, readme, short
 from benchmarks.report import DOCS, RESULTS
 from benchmarks.results import KEYS, histogram, percentiles, result
 from benchmarks.throughput import words_of
@@ -92,6 +92,13 @@ def test_the_readme_names_the_version_that_was_measured() -> None:
     assert "Measured with rainband 9.8.7 on" in readme(report.README.read_text(), results)
     results["runs"]["nexmark"]["rainband"] = "9.8.6"
     assert "Measured with rainband 9.8.6 and 9.8.7 on" in readme(report.README.read_text(), results)
+
+
+def test_the_headline_figures_come_from_one_release() -> None:
+    """After a new measurement of one, repeat all that the README and the manual show."""
+    templates = README_TEMPLATE.read_text() + TEMPLATE.read_text()
+    releases = list_releases(templates, json.loads(RESULTS.read_text()))
+    assert len(releases) == 1, releases
 
 
 def test_the_page_shows_each_common_job() -> None:
