@@ -17,20 +17,28 @@ from rainband.topology.rules.scheduled_runs import find_reread_components
 
 def with_table_versions(topology: Topology) -> Topology:
     """Return the topology with `Plan.table_versions`. Call it just before the run, on the host that has the files."""
-    plan = topology.plan
-    reread = find_reread_components(plan)
+    reread = find_reread_components(topology.plan)
     versions: dict[str, str] = {}
     for name in sorted(reread):
-        spout: Any = topology.components[name]
-        if not hasattr(type(spout), "_list_file_versions"):
-            continue
-        uses = _list_uses(plan, name, reread)
-        if uses and (files := spout._list_file_versions()):
-            joins: list[Any] = [topology.components[join] for _, join, _ in uses]
-            keeps_none = [join.match_none for join in joins]  # otherwise a join stores no row whose key has a None
-            version = make_digest([VERSION, plan.components[name].digest, name, files, uses, keeps_none])
-            versions |= dict.fromkeys([name, *[step for step, _, _ in uses]], version)
+        versions |= _find_versions(topology, name, reread)
     return topology._with_table_versions(versions) if versions else topology
+
+
+def _find_versions(topology: Topology, name: str, reread: set[str]) -> dict[str, str]:
+    """Return the version of a table for its spout and its `key_by` bolts, or nothing if it must be read again."""
+    spout: Any = topology.components[name]
+    if not hasattr(type(spout), "_list_file_versions"):
+        return {}
+    uses = _list_uses(topology.plan, name, reread)
+    if not uses:
+        return {}
+    files = spout._list_file_versions()
+    if not files:
+        return {}
+    joins: list[Any] = [topology.components[join] for _, join, _ in uses]
+    keeps_none = [join.match_none for join in joins]  # otherwise a join stores no row whose key has a None
+    version = make_digest([VERSION, topology.plan.components[name].digest, name, files, uses, keeps_none])
+    return dict.fromkeys([name, *[step for step, _, _ in uses]], version)
 
 
 def _list_uses(plan: Plan, spout: str, reread: set[str]) -> list[tuple[str, str, str]]:
