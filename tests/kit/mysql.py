@@ -153,6 +153,22 @@ def setting(server, name, value):
 
 
 @contextmanager
+def prepared(server, xid, statement):
+    """An XA transaction that is prepared within the block, and committed after it.
+
+    Another session could not commit it until the server had noticed the end of this one. If it stayed prepared, its
+    locks would fail all later tests.
+    """
+    with server.connect() as session, session.cursor() as cursor:
+        for step in f"XA START '{xid}'", statement, f"XA END '{xid}'", f"XA PREPARE '{xid}'":
+            cursor.execute(step)
+        try:
+            yield
+        finally:
+            cursor.execute(f"XA COMMIT '{xid}'")
+
+
+@contextmanager
 def writing(server, statements_of, threads=1, pause_s=0.002):
     """Runs `statements_of(dice)` as transactions in the background, also across restarts of the server."""
     stop = threading.Event()
@@ -697,15 +713,13 @@ class MySqlChangesContract:
 
     def test_an_xa_transaction_from_before_the_first_start_is_a_gap(self, server):
         server.run("CREATE TABLE other LIKE notes")
-        with server.connect() as session, session.cursor() as early:
-            for statement in "XA START 'e'", "INSERT INTO notes VALUES (2, 'b')", "XA END 'e'", "XA PREPARE 'e'":
-                early.execute(statement)
-            with self.following(server) as source:
-                server.run("XA START 'x'", "INSERT INTO other VALUES (5, 'x')", "XA END 'x'", "XA PREPARE 'x'")
-                catch_up(source)
-                position = source.reader.position
-            early.execute("XA COMMIT 'e'")
-        server.run("XA COMMIT 'x'")
+        with (
+            prepared(server, "e", "INSERT INTO notes VALUES (2, 'b')"),
+            self.following(server) as source,
+            prepared(server, "x", "INSERT INTO other VALUES (5, 'x')"),
+        ):
+            catch_up(source)
+            position = source.reader.position
         with reading(spout_of(server), position) as source:
             assert (catch_up(source), source.reader.log.prepared) == ([], set())
             assert re.findall(r"XA transaction (X'\w+')", reported(source)) == ["X'65'"]
