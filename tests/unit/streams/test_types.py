@@ -65,7 +65,7 @@ def test_mypy_finds_only_the_misspelled_field(tmp_path, monkeypatch):
 
 
 def test_every_spout_is_generic_in_its_model():
-    classes = [kind for kind in vars(sources).values() if inspect.isclass(kind)]
+    classes = [kind for _, kind in inspect.getmembers(sources, inspect.isclass)]
     spouts = [kind for kind in classes if issubclass(kind, sources.SourceSpout)]
     assert len(spouts) > 10
     for spout in spouts:
