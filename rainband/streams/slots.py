@@ -1,6 +1,6 @@
 """The work of `agg` for each element and pane, which is compiled. `several.py` describes its slots.
 
-Plain numbers are handled here, with the results that the parts would give. Any other value is left to its part.
+Plain numbers need no checks, so they are read here. Any other value is left to its part.
 """
 
 from __future__ import annotations
@@ -9,9 +9,8 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from rainband.messaging.columns import has_only_types
-from rainband.streams.aggregates import add_counted, larger, smaller
-from rainband.streams.edges import earlier, later
 from rainband.streams.getters import Getter
+from rainband.streams.merges import add_counted
 from rainband.streams.operators import add_up
 from rainband.sums import plus
 
@@ -20,11 +19,7 @@ NUMBERS: Final[frozenset[type]] = frozenset([int, float])
 TUPLES: Final[frozenset[type]] = frozenset([tuple])
 # Compiled code would look up the imported names at each use.
 PLUS: Final[Any] = plus
-SMALLER: Final[Any] = smaller
-LARGER: Final[Any] = larger
 ADD_COUNTED: Final[Any] = add_counted
-EARLIER: Final[Any] = earlier
-LATER: Final[Any] = later
 
 
 def is_number(value: object) -> bool:
@@ -165,19 +160,7 @@ def merge_column(merge: Any, values: list[Any]) -> object:
 
 
 def merge_values(merge: Any, known: Any, other: Any) -> object:
-    """Return `merge(known, other)`, without a Python call for plain numbers. None stands for no value."""
+    """Return `merge(known, other)`. None stands for no value."""
     if known is None or other is None:
         return other if known is None else known
-    if merge is PLUS:
-        return plus(known, other)
-    if merge is LARGER and is_number(known) and is_number(other):
-        return other if other > known or known != known else known
-    if merge is SMALLER and is_number(known) and is_number(other):
-        return other if other < known or known != known else known
-    if merge is ADD_COUNTED:
-        return plus(known[0], other[0]), known[1] + other[1]
-    if merge is EARLIER:
-        return other if other[0] < known[0] else known
-    if merge is LATER:
-        return known if other[0] < known[0] else other
     return merge(known, other)
