@@ -42,10 +42,7 @@ class WaitingInputs:
         if successor in fields_by_input:
             return successor
         old_inputs = [(source.component, source.stream) for source in self._old.inputs]
-        fitting = list(fields_by_input)
-        if self._is_join:
-            side = [(source.component, source.stream) for source in self._list_candidates(address)]
-            fitting = [new for new in side if is_direct(new[1]) == is_direct(address[1])]
+        fitting = self._list_with_same_form(address)
         if not is_result:
             continued = {(mapping.component(component), stream) for component, stream in old_inputs}
             fitting = [new for new in fitting if new not in continued and fields_by_input[new].issuperset(fields)]
@@ -113,6 +110,13 @@ class WaitingInputs:
             return self._new.inputs
         side = [(source.component, source.stream) for source in self._old.inputs].index(address)
         return self._new.inputs[side : side + 1]
+
+    def _list_with_same_form(self, address: Address) -> list[Address]:
+        """As `_list_candidates`, but a join's input must still be a source's own rows, or still (key, element)."""
+        candidates = [(source.component, source.stream) for source in self._list_candidates(address)]
+        if not self._is_join:
+            return candidates
+        return [new for new in candidates if is_direct(new[1]) == is_direct(address[1])]
 
     def _can_take(self, address: Address) -> bool:
         return (self.match(address) or self.match_removed_step(address)) is not None
