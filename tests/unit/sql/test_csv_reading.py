@@ -68,3 +68,16 @@ def test_only_the_odd_lines_of_a_batch_are_read_in_python():
     assert decoded == [b'"Big" Bob,2', b"tea,many"]
     assert [index for _, index, _ in bad] == [10, 12]
     assert table["id"].to_pylist() == [1] * 10 + [3] + [4] * 10
+
+
+@pytest.mark.slow
+def test_a_wide_file_with_hexadecimal_text_is_read_in_bulk():
+    columns = {"tag": "VARCHAR"} | {f"n{place}": "BIGINT" for place in range(400)}
+    source = CsvDecoder(Csv(delimiter=","), ",".join(columns), Fields(of=model_of(columns)), None)
+    records = [tag + b",7" * 400 for tag in (b"1920x1080", b"0x1F", b'"a,0x1F"', b"0X1F")]
+    decoded = []
+    block = Block(records, lambda part: decoded.extend(part) or source.decode(part), str)
+    block.layout, block.columns = source.layout, source.columns
+    table, bad = make_decoder(columns).decode([block])
+    assert (decoded, bad, table["n399"].to_pylist()) == ([], [], [7] * 4)
+    check_batch(make_decoder(columns), source, [*map(bytes.decode, records), "a" + ",7" * 399 + ",0x10"])
