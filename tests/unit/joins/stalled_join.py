@@ -47,7 +47,9 @@ with LocalCluster(virtual_clock=True) as cluster:
         append("clicks", "user", range(10))
         append("clicks", "user", [-1], key=["a list"])
         cluster.advance(60)
-        append("clicks", "user", range(10, ROWS))
+        for first in range(10, ROWS, 10):
+            append("clicks", "user", range(first, first + 10))
+            append("clicks", "user", [-first], key=["a list"])
         cluster.advance(5)
     else:
         running = cluster.submit(build(), start_from=FOLDER / "savepoint")
@@ -56,7 +58,7 @@ with LocalCluster(virtual_clock=True) as cluster:
         cluster.advance(5)
     counts = running.statistics().components
     report = {
-        "letters": sorted(letter.component for letter in running.dead_letters().letters),
+        "letters": sorted(letter.component for letter in running.dead_letters(limit=1000).letters),
         "executed": {name: counts[name].executed for name in counts},
         "emitted": {name: counts[name].emitted for name in counts},
     }

@@ -200,10 +200,10 @@ def test_masking_the_right_key_masks_the_key_of_the_join():
 def test_state_letters_and_waiting_rows_of_the_previous_release_continue(previous_release, tmp_path):
     script = [sys.executable, Path(__file__).with_name("stalled_join.py"), tmp_path]
     stalled = json.loads(subprocess.check_output([*previous_release.prefix, *script, "stall"], cwd=tmp_path))
-    assert stalled["letters"] == ["key_by", "pairs"]
+    assert set(stalled["letters"]) == {"key_by", "pairs"}
     assert stalled["executed"]["key_by"] < stalled["emitted"]["clicks"]
     resumed = json.loads(subprocess.check_output([*script, "resume"]))
     assert sorted(resumed["executed"]) == ["clicks", "orders", "out", "pairs"]
-    assert resumed["letters"] == ["clicks"]  # the bad key
+    assert resumed["letters"] == ["clicks"] * 300  # the bad keys, of which some were waiting in key_by
     rows = [json.loads(line) for path in tmp_path.glob("out/*.jsonl") for line in path.read_text().splitlines()]
     assert sorted((row["left"], row["right"]) for row in rows) == [(n, n) for n in range(3000)]
