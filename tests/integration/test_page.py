@@ -100,6 +100,13 @@ def enter_executors(user, component, executors):
     user.browser.type(str(executors))
 
 
+def confirm(browser, *texts):
+    """Confirm the dialog once it shows these texts. The page behind it may show them before it opens."""
+    for text in texts:
+        browser.until_true(f"document.querySelector('dialog[open]')?.innerText.includes({json.dumps(text)})")
+    User(browser).trigger(selector="dialog .sure")
+
+
 def forget_refusals(browser, status):
     """Chromium logs each answer with an error status."""
     browser.console[:] = [line for line in browser.console if f"status of {status}" not in line]
@@ -200,8 +207,7 @@ def test_an_order_is_confirmed_and_then_carried_out(address: str, browser: Brows
         button = f"[...document.querySelectorAll('.actions > button')].find((one) => one.innerText === '{order}')"
         browser.until_true(f"!!{button}")
         browser.run(f"{button}.click()")
-        browser.until_text(f"rainband {order.lower()} shop")
-        browser.run("document.querySelector('dialog .sure').click()")
+        confirm(browser, f"rainband {order.lower()} shop")
         browser.until_true(f"document.querySelector('.status').innerText === '{status}'")
         browser.until_true("!document.querySelector('dialog')")
 
@@ -222,9 +228,7 @@ def test_one_number_is_previewed_and_then_rescales(address, browser, cluster, tm
     forget_refusals(browser, 409)
     browser.run(f"{user.element('input[name=parallelism]')}.focus()")
     browser.type("2")
-    for expected in ("rainband rebalance firsts -p 2", "first; out", "'first' needs the files in order"):
-        browser.until_text(expected)
-    browser.run("document.querySelector('dialog .sure').click()")
+    confirm(browser, "rainband rebalance firsts -p 2", "first; out", "'first' needs the files in order")
     findings = []
     now = running.wait_until(lambda now: findings.extend(now.health.findings) or now.workers_running == 2, 120)
     assert {one.verdict for one in findings if one.kind == "missing_workers"} == {"healthy"}
@@ -254,8 +258,7 @@ def test_the_dialogs_do_what_they_say(address, browser, cluster, tmp_path):
     running.rollback(1, with_state=True, active=True)
     user.trigger("Live")
     user.trigger("Accept tables")
-    browser.until_text("rainband activate renamed --accept-tables")
-    user.trigger(selector="dialog .sure")
+    confirm(browser, "rainband activate renamed --accept-tables")
     running.wait_until(lambda now: now.status == "ACTIVE" and now.health.verdict == "healthy", 120)
 
     for executors in 3, 1:
@@ -308,8 +311,7 @@ def test_the_log_level_is_changed_for_a_while(address: str, browser: Browser) ->
     browser.open(f"{address}#/logs/shop/")
     browser.until_text("Log level")
     browser.run("document.querySelector('.seek button').click()")
-    browser.until_text("rainband loglevel shop DEBUG --for 10m")
-    browser.run("document.querySelector('dialog .sure').click()")
+    confirm(browser, "rainband loglevel shop DEBUG --for 10m")
     browser.until_true("!document.querySelector('dialog')")
 
 
@@ -343,18 +345,17 @@ def test_rows_that_were_given_up_are_shown_and_replayed_on_a_phone(address, brow
     browser.run("document.querySelector('.discard').click()")
     browser.until_text("Discard 3\u00a0dead letters")
     browser.run("document.querySelector('dialog button').click()")
+    browser.until_true("!document.querySelector('dialog')")
     oldest, *others = running.dead_letters().letters
     browser.run("document.querySelector('.letters .identity button').click()")
     browser.until_text(f"--discard --id {oldest.id}")
     assert not browser.run(cut_off)
-    browser.run("document.querySelector('dialog .sure').click()")
+    confirm(browser)
     for expected in ("1\u00a0dead letter discarded", "2\u00a0dead letters stored"):
         browser.until_text(expected)
     assert list(running.dead_letters().letters) == others
     browser.run("document.querySelector('.replay').click()")
-    browser.until_text("rainband dead-letters mistaken --replay")
-    browser.until_text("will be late for revenue")
-    browser.run("document.querySelector('dialog .sure').click()")
+    confirm(browser, "rainband dead-letters mistaken --replay", "will be late for revenue")
     browser.until_text("dead letters replayed")
     running.wait_until(lambda now: now.components["parse"].acked == 2, timeout_s=60)
 
