@@ -1,5 +1,5 @@
 # In the root of the repository: docker build -f deploy/Dockerfile -t rainband:0.18.0 .
-ARG PYTHON=3.13
+ARG PYTHON=3.14
 
 FROM python:${PYTHON} AS build
 # Extras of rainband, such as kafka,postgres,query. With `requirements`, topologies can bring their own packages.

@@ -21,7 +21,7 @@ jobs:
       fail-fast: false
       matrix:
         os: [ubuntu-latest]
-        python: ["3.11", "3.12", "3.13", "3.14"]
+        python: ["3.14", "3.15"]
         include:
           - {os: macos-latest, python: "3.14"}
     steps:
@@ -37,7 +37,7 @@ jobs:
           key: libraries-${{ matrix.os }}-${{ matrix.python }}-${{ hashFiles('tests/constraints.txt') }}
       - run: make test PYTHON=python
       - run: make docs PYTHON=python
-        if: matrix.python == '3.11'
+        if: matrix.python == '3.14'
 
   full:
     uses: ./.github/workflows/with-servers.yml
@@ -67,7 +67,7 @@ jobs:
         os: [ubuntu-latest, ubuntu-24.04-arm, macos-latest]
     steps:
       - uses: actions/checkout@v4
-      - run: pipx run --spec 'cibuildwheel>=3.1,<4' cibuildwheel --output-dir dist
+      - run: pipx run --spec 'cibuildwheel>=4.4,<5' cibuildwheel --output-dir dist
       # The source archive must compile before it is uploaded.
       - run: pipx run build --sdist && pipx run --spec dist/*.tar.gz rainband --version | grep -F '(compiled)'
         if: matrix.os == 'ubuntu-latest'

@@ -20,7 +20,7 @@ jobs:
     timeout-minutes: ${{ inputs.minutes }}
     # The tests install Debian's packages and create network namespaces.
     container:
-      image: node:22-bookworm
+      image: node:26-bookworm
       options: --init --privileged
     steps:
       - uses: actions/checkout@v4
@@ -28,10 +28,13 @@ jobs:
           fetch-depth: 0
       # Both git and tools/as_mac_user.py need the checkout to belong to the user who runs them.
       - run: chown -R root:root .
-      - run: apt-get update && apt-get install -y python3-dev python3-venv default-jdk-headless maven ${{ inputs.packages }}
+      - run: apt-get update && apt-get install -y ${{ inputs.packages }}
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      - run: |
+          micromamba create -qy --prefix /opt/tools -c conda-forge python=$(cat .python-version) python-gil pip gcc=16 openjdk=25 maven
+          echo /opt/tools/bin >> "$GITHUB_PATH"
       - uses: actions/cache@v4
         with:
           path: |

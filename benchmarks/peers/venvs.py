@@ -4,9 +4,13 @@ from __future__ import annotations
 
 import subprocess
 import sys
+import sysconfig
 from pathlib import Path
 
 from benchmarks.peers.corpus import cache_dir
+
+# The pinned releases of these have no build for our Python. uv finds or downloads this one.
+OLDER_PYTHONS = {"apache-flink": "3.11", "bytewax": "3.11"}
 
 
 def python_with(package: str, version: str, *others: str) -> Path:
@@ -15,13 +19,15 @@ def python_with(package: str, version: str, *others: str) -> Path:
     Benchmarks share the venv of a peer, and each adds the `others` that it needs.
     """
     wanted = {f"{package}=={version}", *others}
-    home = cache_dir("venvs") / f"{package}-{version}-py{sys.version_info[0]}{sys.version_info[1]}"
+    older = OLDER_PYTHONS.get(package)
+    home = cache_dir("venvs") / f"{package}-{version}-py{older or sysconfig.get_python_version()}"
     python, stamp = home / "bin" / "python", home / "installed"
     installed = set(stamp.read_text().split()) if stamp.exists() else set()
     if wanted <= installed:
         return python
     if not installed:
-        subprocess.run([sys.executable, "-m", "venv", "--clear", str(home)], check=True)
+        create = [sys.executable, "-m", "uv", "venv", "--quiet", "--clear", "--seed", "--no-project"]
+        subprocess.run([*create, "--python", older or sys.executable, str(home)], check=True)
     packages = sorted(wanted | installed)
     subprocess.run([str(python), "-m", "pip", "install", "--quiet", *packages], check=True, stdout=sys.stderr)
     stamp.write_text(" ".join(packages))

@@ -71,7 +71,7 @@ def _format_dependency(artifact: str, exclusion: str) -> str:
 def _check_programs() -> None:
     for program in ("java", "mvn"):
         if shutil.which(program) is None:
-            raise Unavailable(f"there is no {program}: install Java 17 and Maven")
+            raise Unavailable(f"there is no {program}: install Java 25 and Maven")
 
 
 def _run_maven(*arguments: str) -> None:

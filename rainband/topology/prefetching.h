@@ -13,8 +13,8 @@ typedef struct {
 #define PREFETCHING_SAME(ours, theirs) \
     (offsetof(PrefetchedTuple, ours) == offsetof(rainband___topology___tuples___TupleObject, theirs))
 #define PREFETCHING_CHECK_LAYOUT \
-    _Static_assert(PREFETCHING_SAME(values, m__values) && PREFETCHING_SAME(anchor, m__anchor), \
-                   "mypyc lays out a Tuple otherwise than prefetching.h assumes");
+    static_assert(PREFETCHING_SAME(values, m__values) && PREFETCHING_SAME(anchor, m__anchor), \
+                  "mypyc lays out a Tuple otherwise than prefetching.h assumes");
 
 /* Each of three calls goes one step further from a Tuple, and reads only what the call before it has asked for.
    Unless it is inlined, GCC takes it for a function without effects, and drops its calls. */
@@ -36,7 +36,7 @@ static inline __attribute__((always_inline)) char prefetching_prefetch(PyObject 
 
 enum { PREFETCHING_AT_ONCE = 16, PREFETCHING_TEXT_KEYS = 1, PREFETCHING_LOG_SLOTS_MIN = 13 };
 
-/* How CPython 3.11 to 3.14 lay out the table of a dict. If all keys are texts, pairs of key and value follow the slots. */
+/* How CPython 3.14 lays out the table of a dict. If all keys are texts, pairs of key and value follow the slots. */
 typedef struct {
     Py_ssize_t references;
     uint8_t log_slots, log_slot_bytes, kind;

@@ -20,7 +20,7 @@ from kit.needs import CACHE
 ROOT = Path(__file__).resolve().parents[2]
 STORE = CACHE / "containers"
 PROGRAMS = ("podman", "runc", "catatonit", "mmdebstrap", "ip", "iptables", "curl", "docker-compose", "helm")
-DEBIAN, PYTHON = "trixie", "3.13"
+DEBIAN, PYTHON = "trixie", "3.14"
 PACKAGES = "python3,python3-venv,python3-dev,python-is-python3,gcc,libc6-dev,passwd,netbase,tzdata,ca-certificates"
 # The default of the Dockerfile and one more, which shows that the choice reaches the image.
 EXTRAS = ("requirements", "bundles", "s3", "mqtt")

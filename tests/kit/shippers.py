@@ -8,14 +8,12 @@ import tempfile
 from pathlib import Path
 
 from servers import Unavailable
-from servers.conda import conda_program
 from servers.daemon import program
 from servers.maven import fetch_jars
 
 from kit.needs import CACHE
 
 SOURCES = Path(__file__).resolve().parents[1] / "shippers"
-GO_VERSION = "1.26"
 COLLECTOR_VERSION = "0.165.0"
 TELEGRAF_VERSION = "1.37.2"
 CAMEL_VERSION = "4.18.0"
@@ -46,7 +44,7 @@ def make_scratch_folder():
 
 
 def find_go():
-    return conda_program("go", "go", GO_VERSION)
+    return program("go", "golang")
 
 
 def build_collector():

@@ -59,7 +59,7 @@ def compiled_twins(module, directory, *flags):
     """An object with the functions of the module's header, under the names that they have in the module."""
     header = Path(module.__file__).with_suffix(".h")
     path = Path(directory, f"{header.stem}.so")
-    command = ["cc", "-shared", "-fPIC", "-Wall", "-Werror", f"-D{header.stem.upper()}_API="]
+    command = ["cc", "-std=gnu23", "-shared", "-fPIC", "-Wall", "-Werror", f"-D{header.stem.upper()}_API="]
     command.append(f"-I{sysconfig.get_path('include')}")
     if sysconfig.get_platform().startswith("macosx"):
         command += ["-undefined", "dynamic_lookup"]
