@@ -1,4 +1,4 @@
-"""Writes rows as CSV. The module `csv` cannot tell None from empty text before Python 3.12, so it is not used."""
+"""Writes rows as CSV. The module `csv` cannot quote a cell for a delimiter other than its own, so it is not used."""
 
 from __future__ import annotations
 

@@ -71,7 +71,7 @@ def _take_names(queue: SimpleQueue[Any]) -> list[str]:
     with suppress(Empty):
         while True:
             if (call := queue.get_nowait()) is not None:
-                function = call.fn if hasattr(call, "fn") else call.task[0]  # since Python 3.14
+                function = call.task[0]
                 while isinstance(function, partial):
                     function = function.func
                 names.append(getattr(function, "__qualname__", type(function).__name__))

@@ -9,13 +9,13 @@ from __future__ import annotations
 
 import ctypes
 import signal
+import sys
 import threading
 from collections.abc import Callable
 from pathlib import Path
 from types import FrameType, TracebackType
 
 from rainband.clock import SystemClock
-from rainband.worker.offloop.thread_frames import innermost_frames
 
 CHECK_S = 0.1
 AGAIN_S = 0.2  # how soon to interrupt again if user code has caught the exception
@@ -130,12 +130,10 @@ def free_signal() -> int | None:
 def frames_of(thread: int) -> list[FrameType]:
     """The frames of a thread, beginning with the outermost."""
     frames = []
-    with innermost_frames() as by_thread:
-        frame = by_thread.get(thread)
-        by_thread.clear()  # it has this frame, and that cycle would keep the locals of finished calls alive
-        while frame is not None:
-            frames.append(frame)
-            frame = frame.f_back
+    frame = sys._current_frames().get(thread)
+    while frame is not None:
+        frames.append(frame)
+        frame = frame.f_back
     return frames[::-1]
 
 

@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import bdb
-import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, nullcontext
-from functools import partial
 from threading import get_ident
 from typing import TYPE_CHECKING, Any
 
@@ -38,7 +36,7 @@ class Debugger:
             debugger.nosigint = True  # or `continue` would take Ctrl-C from the command
             try:
                 return original(debugger, *arguments)
-            except (bdb.BdbQuit, SystemExit):  # Python 3.14 quits with sys.exit
+            except bdb.BdbQuit, SystemExit:  # pdb quits with sys.exit
                 self.has_quit = True
                 for worker in engine.running_workers():
                     worker.user_errors.failure = "the debugger was quit"
@@ -61,7 +59,6 @@ def undebugged() -> Iterator[None]:
     debugger = getattr(trace, "__self__", None)
     with ExitStack() as stack:
         if isinstance(debugger, bdb.Bdb):
-            # These two methods are new in Python 3.14.
-            getattr(debugger, "stop_trace", partial(sys.settrace, None))()
-            stack.callback(getattr(debugger, "start_trace", partial(sys.settrace, trace)))
+            debugger.stop_trace()
+            stack.callback(debugger.start_trace)
         yield

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
+import sys
 import threading
 import traceback
 from collections.abc import Set
 from math import inf
 from types import CodeType
-
-from rainband.worker.offloop.thread_frames import innermost_frames
 
 SILENT_S = 1.0
 
@@ -48,6 +47,5 @@ class DeadFeed:
         new_threads = {thread.ident for thread in threading.enumerate() if thread not in self.older_threads}
         if not new_threads:
             return False
-        with innermost_frames() as frames:
-            stacks = [traceback.walk_stack(frame) for thread, frame in frames.items() if thread in new_threads]
-            return any(frame.f_code in self.functions for stack in stacks for frame, _ in stack)
+        innermost = [frame for thread, frame in sys._current_frames().items() if thread in new_threads]
+        return any(frame.f_code in self.functions for last in innermost for frame, _ in traceback.walk_stack(last))

@@ -12,6 +12,7 @@ import asyncio
 import contextlib
 import inspect
 import queue
+import sys
 import threading
 import traceback
 from collections import deque
@@ -22,7 +23,6 @@ from rainband.worker.offloop.background import Background, Failure, find_owner
 from rainband.worker.offloop.call import CURRENT_CALL, CallResults, OffLoopCall, run_call
 from rainband.worker.offloop.lasting_task import LastingTask
 from rainband.worker.offloop.loop_watchdog import LoopWatchdog
-from rainband.worker.offloop.thread_frames import innermost_frames
 from rainband.worker.offloop.tracing import with_callers_trace
 
 STACKS_MAX = 10
@@ -62,9 +62,8 @@ class ThreadCallRunner:
         self.thread.start()
 
     def stack(self, component: str) -> str:
-        with innermost_frames() as frames:
-            frame = frames.get(self.thread.ident or 0)
-            return "".join(traceback.format_stack(frame)) if frame is not None else ""
+        frame = sys._current_frames().get(self.thread.ident or 0)
+        return "".join(traceback.format_stack(frame)) if frame is not None else ""
 
     def submit(self, call: OffLoopCall) -> None:
         self.calls.put(call)

@@ -20,7 +20,6 @@ from rainband.clock import Clock
 from rainband.metrics.causes import NOT_THEIRS
 from rainband.records.questions import AskProfile, Profile, ProfiledStack
 from rainband.worker.offloop.stack_owners import StackOwners
-from rainband.worker.offloop.thread_frames import innermost_frames
 
 INTERVAL_S = 0.005
 SWITCH_S = 0.0001
@@ -74,10 +73,9 @@ class Profiler:
         while self.clock.now() < until:
             pause.wait(INTERVAL_S)
             self.samples += 1
-            with innermost_frames() as frames:
-                for ident, frame in frames.items():
-                    if ident != own and (stack := stack_of(frame, owners, ident)) is not None:
-                        self.found[stack] += 1
+            for ident, frame in sys._current_frames().items():
+                if ident != own and (stack := stack_of(frame, owners, ident)) is not None:
+                    self.found[stack] += 1
         sys.setswitchinterval(usual_s)
 
 

@@ -4,13 +4,11 @@ import json
 import os
 import re
 import struct
-import sys
 import tracemalloc
 import zlib
 from base64 import b64decode
+from compression import zstd
 from contextlib import suppress
-from importlib import import_module
-from importlib.util import find_spec
 from pathlib import Path
 from random import Random
 
@@ -27,7 +25,6 @@ from rainband.sources.mysql.gtids import MariaDbGtids, MySqlGtids
 from rainband.sources.mysql.statements import Kind, effects_of
 
 TYPES = {"mysql": mysql_types.MYSQL | mysql_types.VECTORS, "mariadb": mysql_types.MARIADB}
-HAS_ZSTD = sys.version_info >= (3, 14) or bool(find_spec("backports") and find_spec("backports.zstd"))
 MUTATIONS = 30_000 if os.environ.get("RAINBAND_LONG") else 1500
 A, B = "3e11fa47-71ca-11e1-9e33-c80aa9429562", "5e11fa47-71ca-11e1-9e33-c80aa9429562"
 
@@ -39,9 +36,6 @@ class Recording(WantedTables):
         self.kinds = {kind: re.match(r"\w+", kind)[0].lower() for kind in self.types}
         self.charsets = {int(number): name for number, name in re.findall(r"(\d+)=(\w+)", stored["charsets"])}
         self.events = [b64decode(event) for event in stored["events"]]
-        self.has_last_row = HAS_ZSTD or name == "mariadb"
-        if not self.has_last_row:
-            self.events = [event for event in self.events if event[4] != PAYLOAD]
 
     def names_of(self, table):
         return [table[1]] if table in (("shop", "every"), ("shop", "t")) else []
@@ -86,7 +80,8 @@ def test_changes_statements_and_commits(recording):
         *[("insert", 1, "a"), "commit", ("update", 1, "b"), "commit"],
         *[("delete", 1, "b"), ("insert", 2, "b"), "commit", ("delete", 2, "b"), "commit"],
         *[Kind.ALTERED, "commit", Kind.TRUNCATED, "commit"],
-        *([("insert", 3, "x" * 999, None), "commit"] if recording.has_last_row else []),
+        ("insert", 3, "x" * 999, None),
+        "commit",
     ]
     gtids = [item.transaction.gtid for item in items if isinstance(item, Commit)][:6]
     assert gtids == [(gtids[0][0], gtids[0][1] + step) for step in range(6)]
@@ -117,10 +112,8 @@ def test_a_missing_event_stops_the_parser(recording, kinds):
         recording.parse(events)
 
 
-@pytest.mark.skipif(not HAS_ZSTD, reason="needs backports.zstd")
 @pytest.mark.parametrize("stated_size", [HEADER.size, 0xF0000000])
 def test_a_damaged_size_in_a_compressed_transaction_takes_no_memory(stated_size):
-    zstd = import_module("compression.zstd" if sys.version_info >= (3, 14) else "backports.zstd")
     packed = zstd.compress(HEADER.pack(0, QUERY, 1, 0xF0000000, 0, 0))
     body = bytes([2, 1, 0, 3, 9, 254]) + stated_size.to_bytes(8, "little") + b"\0" + packed
     events = iter([HEADER.pack(0, PAYLOAD, 1, HEADER.size + len(body), 0, 0) + body])

@@ -1,14 +1,10 @@
 """Reading another thread's frames must not crash, even if a garbage collection lets that thread run on."""
 
-import gc
 import subprocess
 import sys
 
 import pytest
 
-from rainband.worker.offloop.thread_frames import innermost_frames
-
-# Without the pause of the collector, Python 3.11 gets a segmentation fault within a few looks.
 RACE = """
 import gc, sys, threading, time
 from rainband.testing.watchdog import frames_of
@@ -44,15 +40,3 @@ while reader.is_alive():
 def test_a_collection_during_a_look_does_not_crash_the_process():
     process = subprocess.run([sys.executable, "-P", "-c", RACE], capture_output=True, text=True, check=False)
     assert (process.returncode, process.stderr) == (0, "")
-
-
-@pytest.mark.parametrize("is_enabled", [True, False])
-def test_the_collector_is_left_as_it_was(is_enabled):
-    if not is_enabled:
-        gc.disable()
-    try:
-        with pytest.raises(KeyError), innermost_frames() as frames, innermost_frames():
-            frames[0]
-        assert gc.isenabled() == is_enabled
-    finally:
-        gc.enable()
