@@ -121,7 +121,7 @@ class ByKey(Output):
     def process(self, element: Any) -> None:
         try:
             key, _ = element.value
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             raise not_a_pair(self.edge, element) from None
         row = row_of(self.whole, element, self.bundles.origin)
         self.groups[self.encode_key(key)].append(row)
@@ -145,7 +145,7 @@ class Values(ByKey):
     def process(self, element: Any) -> None:
         try:
             key, value = element.value
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             raise not_a_pair(self.edge, element) from None
         row = self.encode_value(value)
         if self.is_global:
@@ -234,7 +234,7 @@ class Rows(Output):
             if type(row) in (tuple, list) and len(row) == len(fields):
                 return list(row)
             return [getattr(row, name) for name in fields]
-        except (KeyError, AttributeError):
+        except KeyError, AttributeError:
             fix = "Give it dicts, named tuples or objects with these fields, or tuples with one value for each"
             raise UsageError(f"'{self.edge.step}' writes {list(fields)}, but got {row!r:.200}. {fix}") from None
 

@@ -170,5 +170,5 @@ def start_of(window: Any) -> float:
     """In seconds. A window of the user need not have a start."""
     try:
         return float(window.start.micros / 1e6)
-    except (AttributeError, NotImplementedError):
+    except AttributeError, NotImplementedError:
         return -math.inf

@@ -45,7 +45,7 @@ class Loader(pickle._Unpickler):
     def find_class(self, module: str, name: str) -> Any:
         try:
             return super().find_class(self.renames.get(module, module), name)
-        except (ImportError, AttributeError):
+        except ImportError, AttributeError:
             raise ClassChanged(f"{module}.{name} cannot be imported") from None
 
 

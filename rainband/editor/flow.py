@@ -221,7 +221,7 @@ def references(statement: Statement) -> list[Token]:
 def _read_at(text: str) -> frozenset[int] | None:
     try:
         (parsed,) = parse(text)
-    except (QueryRefused, ValueError, RecursionError):
+    except QueryRefused, ValueError, RecursionError:
         return None
     names = [table.this for table in parsed.find_all(exp.Table) if not table.args.get("db")]
     names += [call.expressions[0].this for call in names if function_name(call) in FORMS and call.expressions]

@@ -45,7 +45,7 @@ def _grouped_by(query: str) -> list[str]:
     """The columns of the result that a query groups by, if it has all of them."""
     try:
         (select,) = parse(query)
-    except (UsageError, ValueError):
+    except UsageError, ValueError:
         return []
     if not (isinstance(select, exp.Select) and (group := select.args.get("group"))):
         return []

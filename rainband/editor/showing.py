@@ -87,7 +87,7 @@ def _plain(value: object) -> Any:
         return float(value)
     try:
         return json_value(value, "iso")
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return repr(value)
 
 

@@ -17,7 +17,7 @@ def retry_after_s(header: str, now: float) -> float | None:
         if header.replace(".", "", 1).isdigit():
             return float(header)
         moment = parsedate_to_datetime(header)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
     return max(0.0, moment.replace(tzinfo=moment.tzinfo or UTC).timestamp() - now)
 

@@ -47,7 +47,7 @@ class ModelCaller:
             return self._validate(row.record)
         try:
             return self.validate_record(row.record)
-        except (TypeError, AttributeError):  # a "before" validator may expect to parse the text itself
+        except TypeError, AttributeError:  # a "before" validator may expect to parse the text itself
             with suppress(ValueError, LookupError, TypeError, AttributeError):
                 return self.validate_record(row.unconverted())
             raise

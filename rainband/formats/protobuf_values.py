@@ -73,7 +73,7 @@ def _message(kind: Any, value: Any, name: str) -> Any:
     if (type_name == STRUCT and isinstance(value, dict)) or (type_name == LIST and isinstance(value, list)):
         try:
             (message.update if type_name == STRUCT else message.extend)(value)
-        except (TypeError, ValueError):  # protobuf says only "Unexpected type"
+        except TypeError, ValueError:  # protobuf says only "Unexpected type"
             raise ValueError(f"field '{name}': a {type_name} holds only JSON values, unlike {value!r:.80}") from None
     elif type_name == VALUE:
         holder = _class_of(descriptor.fields_by_name["list_value"].message_type)

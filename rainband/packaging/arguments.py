@@ -98,6 +98,6 @@ def _convert(parameter: Parameter, text: str, shown: str, hint: str = "") -> obj
         if types == {"int"}:
             return int(text)
         return float(text) if types == {"float"} else text
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         fix = hint or ("Use true or false" if types == {"bool"} else "Give the values in order, or as NAME=VALUE")
         raise UsageError(f"'{parameter.name}' of {shown} must be of type {types.pop()}, not {text!r}", fix) from None

@@ -121,7 +121,7 @@ def _model_of(example: str, of: type[Any] | None) -> type[Any]:
 def _seconds(start: str | datetime | None) -> float | None:
     try:
         return None if start is None else EventTime("start", zone="UTC").seconds(start)
-    except (UsageError, ValueError, TypeError):
+    except UsageError, ValueError, TypeError:
         raise UsageError(f"GeneratedSpout: start is {start!r:.80}", "Use a time such as '2025-06-02 09:00'") from None
 
 

@@ -164,7 +164,7 @@ class Room:
             raise UsageError("no job is reading this PushSource, and it is full", "Submit the topology first")
         return True
 
-    def __await__(self) -> Generator[Any, None, None]:
+    def __await__(self) -> Generator[Any]:
         self.buffer.unawaited = 0
         while self.is_lacking():
             yield from asyncio.sleep(LOOK_S).__await__()

@@ -166,7 +166,7 @@ def read_sns_attributes(body: str) -> dict[str, object]:
     try:
         typed = json.loads(body)["MessageAttributes"].items()
         return {name: b64decode(item["Value"]) if item["Type"] == "Binary" else item["Value"] for name, item in typed}
-    except (AttributeError, KeyError, RecursionError, TypeError, ValueError):
+    except AttributeError, KeyError, RecursionError, TypeError, ValueError:
         return {}
 
 
@@ -179,7 +179,7 @@ def unwrap_s3(body: bytes) -> list[bytes]:
         if notification.get("Event") == "s3:TestEvent":
             return []
         return [json.dumps(_describe_event(event)).encode() for event in notification["Records"]]
-    except (AttributeError, KeyError, TypeError):
+    except AttributeError, KeyError, TypeError:
         raise ValueError("it is not an S3 event notification") from None
 
 

@@ -52,7 +52,7 @@ class Hdfs(WebHDFS):  # type: ignore[misc]
         """Until its writer closes a file, HDFS lists it with only a part of its length."""
         try:
             blocks = self._call("GET_BLOCK_LOCATIONS", path=path, length=1).json()
-        except (ValueError, FileNotFoundError):  # a gateway does not know this request
+        except ValueError, FileNotFoundError:  # a gateway does not know this request
             return False
         return bool(blocks["LocatedBlocks"]["isUnderConstruction"])
 
@@ -113,7 +113,7 @@ class HdfsFile(AbstractBufferedFile):  # type: ignore[misc]
 def _reason(answer: Any) -> str:
     try:
         return str(answer.json()["RemoteException"]["message"]).partition("\n")[0]
-    except (ValueError, LookupError, TypeError):
+    except ValueError, LookupError, TypeError:
         return f"{answer.status_code} {answer.reason}"
 
 

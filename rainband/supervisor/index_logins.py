@@ -45,7 +45,7 @@ def _is_user_name(user: str, url: str) -> bool:
 def _is_in_netrc(user: str, host: str) -> bool:
     try:
         entry = netrc.netrc(os.environ.get("NETRC") or os.path.expanduser("~/.netrc")).authenticators(host)
-    except (OSError, netrc.NetrcParseError):
+    except OSError, netrc.NetrcParseError:
         return False
     return entry is not None and entry[0] == user and bool(entry[2])
 
@@ -60,7 +60,7 @@ def _is_in_keyring(user: str, url: str) -> bool:
     for service in parts._replace(netloc=host).geturl(), host:
         try:
             answer = subprocess.run([keyring, "get", service, user], input=b"", capture_output=True, timeout=KEYRING_S)
-        except (OSError, subprocess.TimeoutExpired):
+        except OSError, subprocess.TimeoutExpired:
             return False
         if answer.returncode == 0 and answer.stdout.strip():
             return True

@@ -108,7 +108,7 @@ class LogCopier:
         self._positions: dict[str, Position] = {}
         try:
             self._positions = msgspec.json.decode((logs / POSITIONS).read_bytes(), type=dict[str, Position])
-        except (OSError, msgspec.DecodeError):
+        except OSError, msgspec.DecodeError:
             for name in self._names():
                 with contextlib.suppress(OSError):
                     self._positions[name] = _end_of(logs / name)

@@ -92,7 +92,7 @@ class StateRoute:
             page = self._hidden.get(cursor) or msgspec.json.decode(base64.urlsafe_b64decode(cursor), type=Page)
             if isinstance(page.after, int) and page.after.bit_length() > 63:
                 raise ValueError(page.after)
-        except (ValueError, msgspec.DecodeError):
+        except ValueError, msgspec.DecodeError:
             fix = "Pass the cursor from the last response, or none to start over"
             raise UsageError("the cursor is not valid, or this server no longer knows it", fix) from None
         return Page(page.scan, limit, page.after)

@@ -37,7 +37,7 @@ def previous_release(request, tmp_path_factory):
     command = ["git", "archive", request.param, "rainband", "examples"]
     try:
         archive = subprocess.check_output(command, cwd=ROOT)
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         stop = pytest.fail if os.environ.get("CI") else pytest.skip
         stop(f"it needs the commit {request.param} from the git history; see git fetch --unshallow")
     folder = tmp_path_factory.mktemp("release")

@@ -136,7 +136,7 @@ class Manual(ManualBolt):
             try:
                 Service.current.write([tup["n"]])
                 self.ack(tup)
-            except (ValueError, ConnectionError):
+            except ValueError, ConnectionError:
                 self.fail(tup)
         self.held = ()
 

@@ -142,7 +142,7 @@ def find_changed(samples, texts):
     for name, sample in samples.items():
         try:
             is_kept = read_text(sample, texts[name]) == describe(sample, sample.cast(sample.text))
-        except (duckdb.Error, AttributeError, ValueError):
+        except duckdb.Error, AttributeError, ValueError:
             is_kept = False
         if not is_kept:
             changed[name] = texts[name]

@@ -27,7 +27,7 @@ def is_closed(stream: TextIO) -> bool:
     poll = select.poll()
     try:
         poll.register(stream, select.POLLOUT)
-    except (OSError, TypeError, ValueError):  # it is not a file, as in a notebook
+    except OSError, TypeError, ValueError:  # it is not a file, as in a notebook
         return False
     return any(events & (select.POLLERR | select.POLLHUP) for _, events in poll.poll(0))
 

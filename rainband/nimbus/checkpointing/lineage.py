@@ -38,7 +38,7 @@ class UsedSavepoints:
     def __init__(self, values: Mapping[str, bytes]) -> None:
         try:
             self._used = msgspec.msgpack.decode(values[USED_KEY], type=list[str])
-        except (KeyError, msgspec.DecodeError):
+        except KeyError, msgspec.DecodeError:
             self._used = []
 
     def is_fresh(self, savepoint: Checkpoint | None) -> bool:

@@ -120,7 +120,7 @@ class CassandraSink(TableSink):
         try:
             self._cassandra = self._cassandra or CassandraConnection(self.address.server(self.context), self.table)
             yield self._cassandra
-        except (ConnectionError, UsageError):
+        except ConnectionError, UsageError:
             self.cleanup()
             raise
 

@@ -179,7 +179,7 @@ class ClickHouseSink(TableSink):
         try:
             self._clickhouse = self._clickhouse or ClickHouseConnection(self.address.server(self.context), self.table)
             yield self._clickhouse
-        except (ConnectionError, UsageError):  # a user without rights sees no table
+        except ConnectionError, UsageError:  # a user without rights sees no table
             self.cleanup()
             raise
 

@@ -39,7 +39,7 @@ class LastRows:
         for at, tup in enumerate(tups):
             try:
                 command, body = sink.statement(dict(zip(tup.fields, tup.values, strict=True)))
-            except (ValueError, TypeError):
+            except ValueError, TypeError:
                 continue
             if command != "truncate":
                 key = self.keys[at] = self.key_of({name: match["$eq"] for name, match in body["q"].items()})
@@ -74,7 +74,7 @@ class Swap:
             row = row._replace(body=row.body | {"u": stored | row.body["u"]})  # it keeps its _id
         try:
             self.size += len(bson.encode(row.body))
-        except (ValueError, OverflowError, bson.errors.BSONError):  # that row will be a dead letter
+        except ValueError, OverflowError, bson.errors.BSONError:  # that row will be a dead letter
             return False
         self.members[key] = row
         return self.size <= BYTES_MAX

@@ -29,7 +29,7 @@ def unpacked(data: bytes) -> list[Packed] | None:
     try:
         fields = _fields(message)
         return [_record(_fields(record), fields) for record in fields[RECORDS]] or None
-    except (ValueError, IndexError, TypeError, AttributeError):
+    except ValueError, IndexError, TypeError, AttributeError:
         return None
 
 

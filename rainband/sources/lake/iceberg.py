@@ -46,7 +46,7 @@ class IcebergLake:
             return self.history
         try:
             table = self.catalog.load_table(self.name)
-        except (NoSuchTableError, NoSuchNamespaceError):
+        except NoSuchTableError, NoSuchNamespaceError:
             return None
         except Exception as error:  # its class depends on the catalog
             if "Unsupported field type" not in str(error):

@@ -70,7 +70,7 @@ class EventStream:
     def _fill(self) -> bool:
         try:
             data = self.socket.recv(RECEIVE_BYTES)
-        except (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError):
+        except BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError:
             # Heartbeats pile up while nobody reads, so a pause of the spout never looks like silence.
             if _real_time() > self._heard_at + SILENCE_S:
                 raise self.session.server.failure(f"it has sent no heartbeat for {SILENCE_S} seconds") from None

@@ -19,7 +19,7 @@ def list_keys(data: bytes) -> set[str]:
     """Return the keys of all objects in `data`. Raises ValueError if a line is not an object."""
     try:
         return set().union(*_split_objects(data))
-    except (msgspec.DecodeError, RecursionError):  # unlike some versions of pyarrow, it rejects NaN and Infinity
+    except msgspec.DecodeError, RecursionError:  # unlike some versions of pyarrow, it rejects NaN and Infinity
         return set().union(*[_parse_object(line) for line in data.splitlines() if line])
 
 

@@ -39,7 +39,7 @@ def narrow_maps(sql: str) -> tuple[str, list[NarrowedMap]]:
         return sql, []
     try:
         (query,) = parse(sql)
-    except (QueryRefused, RecursionError):  # DuckDB takes more than sqlglot does
+    except QueryRefused, RecursionError:  # DuckDB takes more than sqlglot does
         return sql, []
     maps = []
     for match in matches:

@@ -45,7 +45,7 @@ def normalize(value):
         return value
     try:
         number = round(float(value), 6)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return str(value)
     return int(number) if number.is_integer() else number
 

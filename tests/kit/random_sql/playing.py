@@ -165,7 +165,7 @@ def _begin_if_possible(case, folder, step_count):
     try:
         job = Job(case, folder)
         job.query.topology()
-    except (UsageError, KeyError):  # up to 0.15.0, a view in a parenthesized join raises the latter
+    except UsageError, KeyError:  # up to 0.15.0, a view in a parenthesized join raises the latter
         return None
     with limits_of(case, must_exist=False):
         return job.begin(step_count)
