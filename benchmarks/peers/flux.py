@@ -10,6 +10,8 @@ from benchmarks.peers.storm_daemons import VERSION, StormDaemons, build
 from benchmarks.peers.venvs import python_with
 
 FLUX_JAR = CACHE / "storm" / f"flux-core-{VERSION}.jar"  # it also has the wrappers, storm.py and storm.js
+# Later releases of the plugin also need the POMs of the jar's parents, which not every mirror has.
+COPY_GOAL = "org.apache.maven.plugins:maven-dependency-plugin:2.8:copy"
 
 
 def streamparse_python() -> Path:
@@ -22,7 +24,7 @@ def fetch() -> None:
     streamparse_python()
     if not FLUX_JAR.exists():
         wanted = [f"-Dartifact=org.apache.storm:flux-core:{VERSION}", f"-DoutputDirectory={FLUX_JAR.parent}"]
-        subprocess.run(["mvn", "-q", "-B", "dependency:copy", *wanted], check=True, stdout=subprocess.DEVNULL)
+        subprocess.run(["mvn", "-q", "-B", COPY_GOAL, *wanted], check=True, stdout=subprocess.DEVNULL)
 
 
 def submit(storm: StormDaemons, jar: Path, file: Path) -> None:
