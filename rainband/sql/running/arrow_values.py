@@ -21,7 +21,7 @@ from rainband.formats import Fields, named_values, text_of
 from rainband.formats.intervals import Interval, parse_interval
 from rainband.formats.nested_keys import NestedKeys
 from rainband.formats.plain import EPOCH, NanoTime
-from rainband.formats.script_types import END_OF_DAY, in_utc, split_nanoseconds
+from rainband.formats.script_types import END_OF_DAY, in_utc, parse_iso_time, split_nanoseconds
 from rainband.sql.database import QUERY_ERROR, connect
 from rainband.sql.decimals import loses_digits, round_to_scale
 from rainband.sql.plan import JsonForm
@@ -192,7 +192,7 @@ def _interval(text: str) -> Any:
 def _time_of_day(value: str | timedelta) -> time | int:
     """MariaDB's drivers give a timedelta. Python has no 24:00:00, so the result may be in microseconds."""
     if isinstance(value, str):
-        return DAY // timedelta.resolution if END_OF_DAY.fullmatch(value) else time.fromisoformat(value)
+        return DAY // timedelta.resolution if END_OF_DAY.fullmatch(value) else parse_iso_time(value)
     if not timedelta() <= value <= DAY:
         raise ValueError("it is not a time of day. Declare the column as INTERVAL")
     return value // timedelta.resolution
@@ -203,7 +203,7 @@ def _carried_text(value: Any, type_id: str) -> str:
     if type_id == "bignum":
         return str(msgspec.convert(value, int, strict=False))
     if type_id == "time with time zone":
-        return (value if isinstance(value, time) else time.fromisoformat(value)).isoformat()
+        return (value if isinstance(value, time) else parse_iso_time(value)).isoformat()
     if isinstance(value, bytes):
         value = "".join([f"{byte:08b}" for byte in value])
     elif isinstance(value, int):
