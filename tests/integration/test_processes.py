@@ -13,6 +13,7 @@ import venv
 from collections.abc import Iterator
 from pathlib import Path
 
+import psutil
 import pytest
 
 from kit.chaos import alive, wait
@@ -275,3 +276,15 @@ def test_an_exit_is_seen_without_pidfd_open_and_waitid(tmp_path, monkeypatch):
     assert select.select([child], [], [], 60)[0] == [child]
     assert child.reap().code == 7
     child.close()
+
+
+def test_a_child_that_no_thread_can_watch_is_ended(tmp_path, monkeypatch):
+    def refuse(thread):
+        raise RuntimeError("can't start new thread")
+
+    children = set(psutil.Process().children())
+    monkeypatch.delattr(os, "pidfd_open", raising=False)
+    monkeypatch.setattr("threading.Thread.start", refuse)
+    with pytest.raises(BlockingIOError):
+        processes.start_process([sys.executable, "-c", "import signal; signal.pause()"], cwd=tmp_path, log=None, env={})
+    assert set(psutil.Process().children()) <= children
