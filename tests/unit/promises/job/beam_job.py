@@ -1,6 +1,6 @@
 """The pipeline of beam.zip, over the orders of shop_job.py: groups, a combiner, state, a timer and a side input.
 
-Beam stores its own functions as bytecode, so the sample fits only the Python that wrote it.
+Beam stores its own functions as bytecode, so on another Python the job waits for its update.
 """
 
 import subprocess
@@ -78,7 +78,6 @@ def write_samples(work, target):
     with shop.cluster_of(sample, corrected="no", port=(port := free_port())) as client:
         submit(port)
         shop.save(client, sample, ["beam"])
-    (sample / "python.txt").write_text(sys.implementation.cache_tag)
     shop.finish_sample(sample, ["beam"], target / "beam")
 
 
