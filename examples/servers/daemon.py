@@ -12,6 +12,7 @@ import time
 from pathlib import Path
 
 from servers import Unavailable, free_port
+from servers.conda import conda_program
 
 PASSWORD = "s3cret@/"
 LOGIN = "rainband:s3cret%40%2F"
@@ -22,6 +23,13 @@ def program(name: str, package: str) -> str:
     if found is None:
         raise Unavailable(f"there is no {name}: install Debian's package {package}")
     return found
+
+
+def java_17() -> str:
+    """Return the Java for servers that predate Java 24, which removed the security manager. Raises Unavailable."""
+    for found in Path("/usr/lib/jvm").glob("*-17-*/bin/java"):
+        return str(found)
+    return conda_program("java", "openjdk", "17", prefers_path=False)
 
 
 def in_zone(time_zone: str) -> dict[str, str] | None:

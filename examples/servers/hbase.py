@@ -6,13 +6,13 @@ import subprocess
 import time
 
 from servers import Unavailable, free_port
-from servers.daemon import ServerProcess, wait_for_port
+from servers.daemon import ServerProcess, java_17, wait_for_port
 from servers.maven import SERVERS, fetch_jars
 
 VERSION = "2.6.1"
 OPENED = ("java.lang", "java.lang.reflect", "java.nio", "jdk.internal.misc", "sun.nio.ch")
 JAVA = [
-    "java", "-Xmx384m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
+    "-Xmx384m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
     "-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote",  # it starts sooner
     "-Djava.net.preferIPv4Stack=true", "-Dzookeeper.4lw.commands.whitelist=*",
     *[f"--add-opens=java.base/{name}=ALL-UNNAMED" for name in OPENED],
@@ -79,7 +79,8 @@ class HBase(ServerProcess):
         super().close()
 
     def _run(self, main: str, *options: str) -> subprocess.Popen[bytes]:
-        argv = [*JAVA, "-cp", f"{self.directory}:{self.jars}", f"org.apache.hadoop.hbase.{main}", *options, "start"]
+        argv = [java_17(), *JAVA, "-cp", f"{self.directory}:{self.jars}"]
+        argv += [f"org.apache.hadoop.hbase.{main}", *options, "start"]
         with self.log.open("ab") as log:
             return subprocess.Popen(argv, cwd=self.directory, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
