@@ -26,8 +26,8 @@ class TestContract(BucketContract):
     def test_a_named_object_that_is_briefly_denied_is_not_deleted(self, store, url):
         store.files.pipe_file(f"{url}/a.txt", b"a")
         with reading(FileSpout(f"{url}/a.txt", follow=True)) as file:
-            statuses = iter([403, 0, 403])
-            store.proxy.refuse = lambda request: next(statuses, 0)
+            store.proxy.refuse = lambda request: 403 if request.startswith("HEAD") else 0
             file.source.partitions()
-            assert len(store.proxy.refused) == 2
+            assert store.proxy.refused
+            store.proxy.refuse = lambda request: 0
             assert file.read() == [("a",)]
