@@ -28,6 +28,6 @@ class TestContract(BucketContract):
         with reading(FileSpout(f"{url}/a.txt", follow=True)) as file:
             store.proxy.refuse = lambda request: 403 if request.startswith("HEAD") else 0
             file.source.partitions()
-            assert store.proxy.refused
+            assert len(store.proxy.refused) == 1
             store.proxy.refuse = lambda request: 0
             assert file.read() == [("a",)]
