@@ -9,7 +9,7 @@ from pathlib import Path
 
 from benchmarks.peers.corpus import cache_dir
 
-# The pinned releases of these have no build for our Python. uv finds or downloads this one.
+# The Python for each peer whose pinned release has no build for ours. uv finds or downloads it.
 OLDER_PYTHONS = {"apache-flink": "3.11", "bytewax": "3.11"}
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from servers import Unavailable, free_port
-from servers.daemon import PASSWORD, Daemon, java_17
+from servers.daemon import PASSWORD, Daemon, find_java_17
 from servers.maven import SERVERS, fetch_jars
 
 VERSION = "5.0.9"
@@ -62,7 +62,7 @@ class Cassandra(Daemon):
 
     def __init__(self) -> None:
         jars = fetch()
-        super().__init__("cassandra", java_17())
+        super().__init__("cassandra", find_java_17())
         self.tls_url = f"{self.url.replace('://', 's://')}/shop"  # one port serves both
         self.url, self.tls_port = f"{self.url}/shop", self.port
         (pem := self.directory / "both.pem").write_text(Path(self.key).read_text() + Path(self.cert).read_text())

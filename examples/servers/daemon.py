@@ -25,8 +25,8 @@ def program(name: str, package: str) -> str:
     return found
 
 
-def java_17() -> str:
-    """Return the Java for servers that predate Java 24, which removed the security manager. Raises Unavailable."""
+def find_java_17() -> str:
+    """Return the path of Java 17, for servers that may need the security manager. Raises Unavailable."""
     for found in Path("/usr/lib/jvm").glob("*-17-*/bin/java"):
         return str(found)
     return conda_program("java", "openjdk", "17", prefers_path=False)

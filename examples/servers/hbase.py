@@ -6,7 +6,7 @@ import subprocess
 import time
 
 from servers import Unavailable, free_port
-from servers.daemon import ServerProcess, java_17, wait_for_port
+from servers.daemon import ServerProcess, find_java_17, wait_for_port
 from servers.maven import SERVERS, fetch_jars
 
 VERSION = "2.6.1"
@@ -79,7 +79,7 @@ class HBase(ServerProcess):
         super().close()
 
     def _run(self, main: str, *options: str) -> subprocess.Popen[bytes]:
-        argv = [java_17(), *JAVA, "-cp", f"{self.directory}:{self.jars}"]
+        argv = [find_java_17(), *JAVA, "-cp", f"{self.directory}:{self.jars}"]
         argv += [f"org.apache.hadoop.hbase.{main}", *options, "start"]
         with self.log.open("ab") as log:
             return subprocess.Popen(argv, cwd=self.directory, stdin=subprocess.DEVNULL, stdout=log, stderr=log)

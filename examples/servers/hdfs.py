@@ -7,7 +7,7 @@ import subprocess
 import time
 
 from servers import Unavailable, free_port
-from servers.daemon import ServerProcess, java_17
+from servers.daemon import ServerProcess, find_java_17
 from servers.kafka import JAVA
 from servers.maven import SERVERS, fetch_jars
 
@@ -37,7 +37,7 @@ class MiniHdfs(ServerProcess):
         """Start it, and wait until it takes files."""
         data, ready, log = self.directory / "data", self.directory / "ready", self.directory / "log"
         ready.unlink(missing_ok=True)
-        argv = [java_17(), *JAVA[1:], "-cp", self.classes, "org.apache.hadoop.test.MiniDFSClusterManager"]
+        argv = [find_java_17(), *JAVA[1:], "-cp", self.classes, "org.apache.hadoop.test.MiniDFSClusterManager"]
         argv += ["-nnport", str(self.rpc_port), "-httpport", str(self.port), "-writeDetails", str(ready)]
         for name, value in (SETTINGS | {"hdfs.minidfs.basedir": data}).items():
             argv += ["-D", f"{name}={value}"]

@@ -11,7 +11,7 @@ import urllib.request
 from typing import Any
 
 from servers import Unavailable, free_port
-from servers.daemon import Daemon, java_17
+from servers.daemon import Daemon, find_java_17
 from servers.maven import SERVERS, fetch_jars
 
 VERSION = "4.0.7"
@@ -82,7 +82,7 @@ class Pulsar(Daemon):
 
     def __init__(self) -> None:
         jars = fetch()
-        super().__init__("pulsar", java_17())
+        super().__init__("pulsar", find_java_17())
         self.web_port = free_port()
         self.token = sign_token("admin")
         self.url = f"pulsar://token:{self.token}@127.0.0.1:{self.port}"

@@ -9,7 +9,7 @@ import time
 from pathlib import Path
 
 from servers import Unavailable, free_port
-from servers.daemon import PASSWORD, Daemon, java_17, program
+from servers.daemon import PASSWORD, Daemon, find_java_17, program
 from servers.emulators import Emulator
 from servers.maven import SERVERS, fetch_jars
 
@@ -111,7 +111,7 @@ class ActiveMq(Daemon):
     """An embedded broker that speaks STOMP, and MQTT on `mqtt_port`. Its messages survive `kill`."""
 
     def __init__(self, main: str, jars: str) -> None:
-        super().__init__("stomp", java_17())
+        super().__init__("stomp", find_java_17())
         self.mqtt_port = free_port()
         export = ["pkcs12", "-export", "-in", self.cert, "-inkey", self.key, "-passout", "pass:trial"]
         subprocess.run([program("openssl", "openssl"), *export, "-out", "server.p12"], cwd=self.directory, check=True)

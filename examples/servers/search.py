@@ -14,7 +14,7 @@ import psutil
 
 from servers import Unavailable, free_port
 from servers.conda import conda_program
-from servers.daemon import ServerProcess, certificate, java_17, wait_for_port
+from servers.daemon import ServerProcess, certificate, find_java_17, wait_for_port
 from servers.maven import SERVERS, fetch_zip
 
 # They refuse to run as root, and the user nobody cannot reach root's home.
@@ -119,7 +119,7 @@ class SecureOpenSearch(SearchServer):
         ]
         files = {"pemcert": "server.crt", "pemtrustedcas": "server.crt", "pemkey": "server.key"}
         settings += [f"ssl.{layer}.{name}_filepath={files[name]}" for layer in ("transport", "http") for name in files]
-        java = Path(java_17()).resolve().parents[1]  # the package's own is too new
+        java = Path(find_java_17()).resolve().parents[1]  # the package's own is too new
         super().__init__("opensearch", "OPENSEARCH", home, java, *[f"plugins.security.{line}" for line in settings])
         self.url = self.url.replace("http", "https")
         config = self.directory / "config"
@@ -140,6 +140,6 @@ class Elasticsearch(SearchServer):
         name = f"elasticsearch-{ELASTICSEARCH_VERSION}"
         artifact = f"org.elasticsearch.distribution.integ-test-zip:elasticsearch:{ELASTICSEARCH_VERSION}"
         home = fetch_zip(CACHE / name, artifact) / name
-        java = Path(java_17()).resolve().parents[1]
+        java = Path(find_java_17()).resolve().parents[1]
         settings = "xpack.security.enabled=false", "telemetry.tracing.enabled=false", "telemetry.metrics.enabled=false"
         super().__init__("elasticsearch", "ES", home, java, *settings)

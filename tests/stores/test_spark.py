@@ -10,7 +10,7 @@ from pathlib import Path
 from uuid import UUID
 
 import pytest
-from servers.daemon import java_17
+from servers.daemon import find_java_17
 from servers.maven import SERVERS, fetch_jars
 
 from kit.connectors import reading
@@ -70,7 +70,7 @@ def spark(tmp_path_factory):
     builder = pyspark.SparkSession.builder.master("local[1]").config(map=SETTINGS)
     builder.config("spark.sql.warehouse.dir", str(tmp_path_factory.mktemp("spark")))
     with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("JAVA_HOME", str(Path(started(java_17)).parents[1]))
+        patch.setenv("JAVA_HOME", str(Path(started(find_java_17)).parents[1]))
         patch.setenv("SPARK_LOCAL_IP", "127.0.0.1")
         session = builder.config("spark.driver.extraClassPath", f"{own_jars}:{jars}").getOrCreate()
     yield session
