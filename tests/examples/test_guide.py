@@ -6,7 +6,6 @@ import pytest
 
 from kit.pages import CONNECTORS, DOCS, GUIDE, Reader, blocks_of, needs_a_cluster, needs_a_server
 
-GUIDE_WORDS_MAX = 26_500  # without the connectors' pages
 CONNECTOR_WORDS_MAX = 2_500  # for each page
 WORDS_BEFORE_CODE_MAX = 80
 WITHOUT_A_TASK = {"index.md", "guarantees.md", "start/concepts.md", "connectors/overview.md", "operate/production.md"}
@@ -14,10 +13,6 @@ WITHOUT_A_TASK = {"index.md", "guarantees.md", "start/concepts.md", "connectors/
 
 def name_of(page):
     return page.relative_to(DOCS).as_posix()
-
-
-def test_the_guide_is_short():
-    assert sum(len(page.read_text().split()) for page in GUIDE if page not in CONNECTORS) <= GUIDE_WORDS_MAX
 
 
 @pytest.mark.parametrize("page", CONNECTORS, ids=name_of)

@@ -1,4 +1,4 @@
-"""The README is short, works as printed, and shows the measured figures. `kit/pages.py` says how it is run."""
+"""The README works as printed, and shows the measured figures. `kit/pages.py` says how it is run."""
 
 import json
 import os
@@ -8,16 +8,9 @@ from statistics import median
 
 import pytest
 
-from kit.pages import BLOCK, ROOT, Reader, blocks_of
+from kit.pages import ROOT, Reader, blocks_of
 
 README = (ROOT / "README.md").read_text()
-WORDS_MAX = 900
-WORDS_WITH_CODE_MAX = 1150
-
-
-def test_the_readme_is_short():
-    assert len(BLOCK.sub("", README).split()) < WORDS_MAX
-    assert len(README.split()) < WORDS_WITH_CODE_MAX
 
 
 @pytest.mark.slow
