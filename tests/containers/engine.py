@@ -6,9 +6,11 @@ Containers cannot reach the machine's network, and they all end with the first p
 import configparser
 import contextlib
 import os
+import shlex
 import shutil
 import subprocess
 import sys
+import tempfile
 import time
 import tomllib
 from pathlib import Path
@@ -19,9 +21,21 @@ from kit.needs import CACHE
 
 ROOT = Path(__file__).resolve().parents[2]
 STORE = CACHE / "containers"
-PROGRAMS = ("podman", "runc", "catatonit", "mmdebstrap", "ip", "iptables", "curl", "docker-compose", "helm")
+PROGRAMS = (
+    "podman",
+    "runc",
+    "catatonit",
+    "mmdebstrap",
+    "ip",
+    "iptables",
+    "curl",
+    "docker-compose",
+    "helm",
+    "micromamba",
+)
 DEBIAN, PYTHON = "trixie", "3.14"
-PACKAGES = "python3,python3-venv,python3-dev,python-is-python3,gcc,libc6-dev,passwd,netbase,tzdata,ca-certificates"
+PACKAGES = "gcc,libc6-dev,passwd,netbase,tzdata,ca-certificates"
+PYTHON_HOME = "/opt/python"
 # The default of the Dockerfile and one more, which shows that the choice reaches the image.
 EXTRAS = ("requirements", "bundles", "s3", "mqtt")
 
@@ -143,14 +157,12 @@ class Engine:
 
     def make_base_images(self):
         """Stand-ins for the two images of Python, so that no registry is needed. The larger one has pip's downloads."""
-        if not self.succeeds("podman", "image", "exists", f"python:{PYTHON}-slim"):
-            archive = STORE / "debian.tar"
-            if not archive.exists():
-                argv = ["mmdebstrap", "--quiet", "--variant=apt", f"--include={PACKAGES}", "--dpkgopt=force-unsafe-io"]
-                subprocess.run([*argv, DEBIAN, STORE / "tmp" / archive.name], check=True)
-                (STORE / "tmp" / archive.name).rename(archive)
-            path = "ENV PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-            self.run("podman", "import", "--change", path, archive, f"python:{PYTHON}-slim")
+        stand_in = f"stand-in:{DEBIAN}-{PYTHON}"
+        if not self.succeeds("podman", "image", "exists", stand_in):
+            with tempfile.TemporaryDirectory(dir=STORE / "tmp") as scratch:
+                path = f"ENV PATH={PYTHON_HOME}/bin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+                self.run("podman", "import", "--change", path, make_root_archive(Path(scratch)), stand_in)
+        self.run("podman", "tag", stand_in, f"python:{PYTHON}-slim")
         wheels = STORE / "wheels"
         download = ["pip", "download", "--quiet", "--dest", wheels, "--python-version", PYTHON, "--only-binary=:all:"]
         subprocess.run([sys.executable, "-m", *download, *requirements()], check=True)
@@ -160,6 +172,17 @@ class Engine:
     def _first_process(self):
         assert self.holder.poll() is None, (STORE / "engine.log").read_text()
         return next((one for one in psutil.Process(self.holder.pid).children() if one.name() == "catatonit"), None)
+
+
+def make_root_archive(folder):
+    """Return the archive of a Debian system with the Python of conda-forge, because Debian's own is too old."""
+    python, archive = folder / "python", folder / "root.tar"
+    create = ["micromamba", "create", "-qy", "--prefix", python, "--relocate-prefix", PYTHON_HOME, "-c", "conda-forge"]
+    subprocess.run([*create, f"python={PYTHON}", "python-gil", "pip"], check=True)
+    bootstrap = ["mmdebstrap", "--quiet", "--variant=apt", f"--include={PACKAGES}", "--dpkgopt=force-unsafe-io"]
+    copy = f"--customize-hook=copy-in {shlex.quote(str(python))} {Path(PYTHON_HOME).parent}"
+    subprocess.run([*bootstrap, copy, DEBIAN, archive], check=True)
+    return archive
 
 
 def requirements():

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import click
 
-from rainband.build import VERSION, compiled, compiled_files
+from rainband.build import HOW_TO_COMPILE, VERSION, compiled, compiled_files
 from rainband.cli import options
 from rainband.cli.text.output import print_result
 from rainband.config.settings import Config
@@ -61,9 +61,7 @@ def check_build(config: Config) -> Iterator[Finding]:
     if compiled():
         yield Finding("build", "ok", f"rainband {VERSION}, compiled ({len(compiled_files())} modules)")
     else:
-        yield Finding(
-            "build", "warn", f"rainband {VERSION}, not compiled: runs slower", "install a C compiler, then reinstall"
-        )
+        yield Finding("build", "warn", f"rainband {VERSION}, not compiled: runs slower", HOW_TO_COMPILE)
 
 
 def check_packages(config: Config) -> Iterator[Finding]:

@@ -42,3 +42,8 @@ def test_a_size_that_the_system_does_not_tell_causes_no_collection():
 def test_the_process_of_a_program_with_its_own_thresholds_is_left_alone():
     gc.set_threshold(700, 10, 10)
     assert collections([(10, 10), (99, 99)]) == [False, False]
+
+
+def test_the_incremental_collector_of_early_releases_of_3_14_is_watched_too(monkeypatch):
+    monkeypatch.setattr(gc, "get_threshold", lambda: (*GC_THRESHOLDS[:2], 0))
+    assert collections([(10, 10), (99, 99)]) == [False, True]
