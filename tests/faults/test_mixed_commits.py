@@ -160,7 +160,7 @@ def is_upgraded(workers, port):
 
 
 @pytest.fixture
-def job(tmp_path, previous_release, step, shared_key):
+def job(tmp_path, previous_release, step):
     prefix = dict.fromkeys(["nimbus", "supervisor-1"], previous_release.prefix)
     with Arena(tmp_path / "cluster", settings=QUICK, prefix=prefix) as arena:
         job = Job(tmp_path, arena, previous_release, step)

@@ -59,26 +59,7 @@ class Windows:
         wait(lambda: self.read_counts() == self.expected, 60, lambda: str(self.read_counts()))
 
 
-def test_a_job_outlives_the_upgrade_of_a_cluster_without_a_key(tmp_path, previous_release):
-    windows = Windows(tmp_path)
-    daemons = ["nimbus", "supervisor-1"]
-    prefix = dict.fromkeys(daemons, previous_release.prefix)
-    with closing(Arena(tmp_path / "cluster", settings=QUICK, prefix=prefix)) as arena:
-        arena.start(*daemons)
-        wait(lambda: arena.state("supervisor-1").joinpath("topologies", "nimbus").exists(), 60)
-        windows.submit(arena, previous_release.prefix)
-        windows.close_one()
-        for daemon in daemons:
-            arena.terminate(daemon)
-        keyless = set(arena.workers().values())
-        assert len(keyless) == 4
-        arena.prefix.clear()
-        arena.start(*daemons)
-        wait(lambda: keyless.isdisjoint(arena.workers().values()), 60, "workers without a key keep running")
-        windows.close_one()
-
-
-def test_windows_stay_exact_on_four_workers_of_two_releases(tmp_path, previous_release, shared_key):
+def test_windows_stay_exact_on_four_workers_of_two_releases(tmp_path, previous_release):
     windows = Windows(tmp_path)
 
     def await_releases(*releases):

@@ -31,7 +31,7 @@ CLOSER = "closer"  # the buyer of the last row, which closes the windows of all 
 PATIENCE_S = 120
 
 # Three jobs start five times.
-pytestmark = [pytest.mark.usefixtures("without_pandas", "shared_key"), pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.usefixtures("without_pandas"), pytest.mark.timeout(900)]
 
 
 def append_rows(path, numbers):

@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 
 from kit.releases import RELEASES
-from rainband.messaging.keys import KEY_FILE, Keys
 
 ROOT = Path(__file__).parents[2]
 
@@ -43,11 +42,3 @@ def previous_release(request, tmp_path_factory):
     folder = tmp_path_factory.mktemp("release")
     subprocess.run(["tar", "-x"], input=archive, cwd=folder, check=True)
     return Release(folder)
-
-
-@pytest.fixture
-def shared_key(tmp_path_factory, monkeypatch):
-    """All daemons and commands have a key as from keygen, without which those of 0.17.0 cannot talk to later ones."""
-    folder = tmp_path_factory.mktemp("keys")
-    Keys.generate().save(folder / KEY_FILE)
-    monkeypatch.setenv("RAINBAND_KEYS_DIR", str(folder))

@@ -84,14 +84,11 @@ def closing_cluster():
         yield cluster
 
 
-def test_tasks_move_to_their_copy_unless_an_older_supervisor_lives(start):
+def test_tasks_move_to_their_copy_which_is_then_the_only_one(start):
     cluster = start()
-    cluster.third.supervisor.copies = None
-    cluster.owner.power_off()
-    cluster.wait(15.0)
-    assert f"the older release on {cluster.third.name} cannot use" in cluster.ask(GetStatistics("t0")).diagnosis.text
     cluster.third.kill_supervisor()
-    cluster.wait(8.0)
+    cluster.owner.power_off()
+    cluster.wait(23.0)
     assert cluster.worker_hosts() == [cluster.partner]
     cluster.wait(8.0)
     text = f"Only {cluster.partner.name} has its part of the state, because the other hosts are down, drained, or"

@@ -19,7 +19,7 @@ SAMPLES = 15
 
 def offered_s(checkpoint: Checkpoint) -> float:
     """The fastest pace that all its workers can afford, or 0 if one of them offers none."""
-    offers = [part.pace_s or part.shared_pace_s for part in checkpoint.parts]
+    offers = [part.pace_s for part in checkpoint.parts]
     return max(offers) if offers and min(offers) > 0 else 0.0
 
 

@@ -13,7 +13,6 @@ from collections.abc import Callable, Collection, Sequence, Set
 from typing import NamedTuple
 
 from rainband.messaging.sockets import is_loopback
-from rainband.metrics.diagnosis import listed
 from rainband.nimbus.entries import TopologyEntry
 from rainband.nimbus.hosts.registry import SupervisorRegistry
 from rainband.records.checkpoints import Checkpoint, CheckpointPart
@@ -37,10 +36,6 @@ def find_obstacle(
     assert entry.assignment is not None
     if not all(any(map(registry.liveness.alive, part.hosts)) for part in last.parts):
         return Obstacle("no other host has that part of its state", RESTART)
-    # A worker there would take the files of other hosts for damaged, and return to older state.
-    if older := [beat.supervisor for beat in registry.alive_heartbeats() if beat.copy_port is None]:
-        reason = f"the older release on {listed(older)} cannot use the copies of its state"
-        return Obstacle(reason, f"Start the supervisor, or upgrade or stop {listed(older)}.")
     undrained = [name for name in down if name not in drained]
     shares_loopback = all(map(is_loopback, entry.assignment.hosts.values()))
     if undrained and (local_use := entry.plan.find_local_use(shares_loopback, last.local_secrets)):

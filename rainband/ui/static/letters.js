@@ -53,7 +53,6 @@ export class LettersPage {
     const orders = Object.entries(ORDERS).filter(([order]) => !late || order !== "error").map(([order, text]) =>
       h("option", { key: order, value: order, selected: order === this.order }, text));
     const row = (stored, error) => letter(this.name, stored, now?.components[stored.component], now?.labels, error, !late && (() => this.askToDiscard(stored)));
-    // Workers of an earlier release send no groups.
     const list = () => (found.groups.length ? groupList(found, row, now?.labels)
       : h("ol", { key: "letters", class: "letters" }, sorted(found.letters).map((one) => row(one, one.error))));
     return h("article", null, h("header", { class: "title" }, h("h1", { tabindex: -1 }, this.name), tabs(this.name, "letters")),

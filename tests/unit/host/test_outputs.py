@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from kit.clusters import word_count
 from rainband.host import directories, outputs
-from rainband.host.outputs import SINK_PATHS, find_output_directory, keep_outputs, note_sink_path, start_sink_paths
+from rainband.host.outputs import SINK_PATHS, keep_outputs, note_sink_path, start_sink_paths
 from rainband.records.heartbeats import HeartbeatReply
 from rainband.records.placement import Assignment, TopologyStatus
 from rainband.supervisor.cleanup import DirectoryCleanup
@@ -177,9 +177,3 @@ def test_a_home_stays_until_its_output_has_moved(tmp_path, caplog):
     assert disk.homes() == []
     assert files_in(tmp_path / "outputs") == [f"my-shop/{RUN}/out/0"]
     disk.close()
-
-
-def test_a_job_of_the_previous_release_keeps_writing_into_its_copy_of_the_code(tmp_path):
-    home = tmp_path / "topologies" / "wc-1-1"
-    assert find_output_directory(home, word_count(packages={"rainband": "0.17.0"})) is None
-    assert find_output_directory(home, word_count(packages={"rainband": "0.18.0"})) == tmp_path / "outputs" / "wc"

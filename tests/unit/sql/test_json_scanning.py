@@ -1,7 +1,6 @@
 """A JSON record gives the same row, dead letter and notice, whichever decoder its neighbours cause to be used."""
 
 import json
-import pickle
 from datetime import date, datetime, timedelta
 from decimal import Decimal
 from random import Random
@@ -26,8 +25,7 @@ from rainband.formats.arrow_json import scanning
 from rainband.formats.converting import Converter, list_time_units
 from rainband.sources import Block
 from rainband.sql import Query
-from rainband.sql.connectors import has_day_numbers, model_of
-from rainband.sql.plan import Table
+from rainband.sql.connectors import model_of
 
 needs_scanner = pytest.mark.skipif(scanning.scan_records is None, reason="the scanner is not compiled")
 PLAIN = b'{"id":1}'
@@ -166,16 +164,6 @@ def test_nanoseconds_do_not_depend_on_neighbours(other_kind, kind, form, text, n
         table, _ = decoder.decode([make_block(decoder, [f'{{"id":2,"seen":{form % text}}}'.encode(), *neighbours])])
         seen = table["seen"][0]
         assert (seen[0] if kind.endswith("]") else seen).value == nanoseconds
-
-
-def test_a_running_job_of_the_previous_release_still_reads_day_numbers():
-    table = Table("events", {"days": "DATE[]"}, "file")
-    assert not has_day_numbers(pickle.loads(pickle.dumps(table)))
-    del table.takes_day_numbers
-    assert has_day_numbers(pickle.loads(pickle.dumps(table)))
-    decoder = make_decoder({"days": "DATE[]"}, takes_day_numbers=True)
-    rows, bad = decoder.decode([make_block(decoder, [b'{"days":[20516,2932896]}', b'{"days":[260304]}'])])
-    assert (rows["days"].to_pylist(), len(bad)) == ([[date(2026, 3, 4), date.max]], 1)
 
 
 @pytest.mark.parametrize("number", ["253402300799999", '"253402300799999"', "253402300799999.0", "9000000000999"])

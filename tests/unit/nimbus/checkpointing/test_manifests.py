@@ -98,7 +98,7 @@ class Cluster:
         return self
 
     def pass_part(self, number):
-        part = CheckpointPart(number, 0, (), (), format=FORMAT, shared_pace_s=0.1)
+        part = CheckpointPart(number, 0, (), (), format=FORMAT, pace_s=0.1)
         self.call(PassPart("a", 1, self.assignment.topology_id, self.assignment.slots()[0].port, part))
 
     def pushed(self):
