@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import math
+import os
 from typing import TYPE_CHECKING
 
 from rainband.cli.text.output import one_line, print_note
@@ -12,7 +14,7 @@ if TYPE_CHECKING:
     from rainband.config.settings import Config
     from rainband.supervisor.embedded import EmbeddedCluster, Ended
 
-SLOTS = 4
+SLOTS_MIN = 4
 # `up` sets these itself, and differently for each daemon.
 OWN_KEYS = ("state.dir", "nimbus.host", "nimbus.port", "nimbus.seeds", "supervisor.host", "supervisor.slots.ports")
 
@@ -40,7 +42,8 @@ def shared_ports(config: Config, supervisors: int, slots: int | None) -> tuple[i
     """The slots per supervisor, and the ports for all slots: () for any free ones. Raises UsageError for too few."""
     ports: tuple[int, ...] = tuple(config.explicit.get("supervisor.slots.ports", ()))
     if not ports:
-        return slots or SLOTS, ()
+        cores = os.process_cpu_count() or 1
+        return slots or max(SLOTS_MIN, math.ceil(cores / supervisors)), ()
     slots = slots or max(1, len(ports) // supervisors)
     if len(ports) < supervisors * slots:
         needed = f"{supervisors} supervisor(s) with {slots} slot(s)"

@@ -31,6 +31,21 @@ def find_only_copy(control: Control, name: str) -> KeptVersion | None:
     return killed.earlier[-1] if killed is not None and killed.only_copy_of else None
 
 
+def describe_kept_state(control: Control, name: str) -> str:
+    """Say that a submit does not use the state that a kill has kept, and how to get it back. '' if there is none."""
+    killed = find_killed(control, name)
+    if killed is None or killed.only_copy_of:  # then the submit continues from it, or is refused
+        return ""
+    kept = killed.earlier[-1]
+    if kept.checkpoint is None and not kept.positions:
+        return ""
+    number = kept.version.number
+    return (
+        f"version {number} of {name} was killed, and its state was kept, but this version starts from the beginning. "
+        f"To get that state back: rainband rollback {name} --to {number} --with-state"
+    )
+
+
 def outline_state(kept: KeptVersion) -> Checkpoint:
     """Return a savepoint that says what a version has left. Its files may not be at Nimbus."""
     checkpoint = kept.checkpoint or savepoint_of_positions(Plan.decode(kept.plan), kept.positions)

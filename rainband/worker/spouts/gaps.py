@@ -1,7 +1,7 @@
 """Decides whether a topology holds at a gap in a source. Pure.
 
-It holds by failing, so no checkpoint has a row from beyond the gap. `activate` restarts it from the last checkpoint,
-where its sources find the same gaps again.
+It holds by failing, so no checkpoint has a row from beyond the gap. `activate --accept-gaps` restarts it from the last
+checkpoint, where its sources find the same gaps again.
 """
 
 from __future__ import annotations

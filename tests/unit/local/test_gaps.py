@@ -1,10 +1,10 @@
-"""A job with state holds at a gap in its source until it is activated."""
+"""A job with state holds at a gap in its source until the user accepts the gap."""
 
 import sys
 
 import pytest
 
-from rainband import LocalCluster, Sink, State, StatefulBolt, TopologyBuilder, TopologyFailed
+from rainband import LocalCluster, Refused, Sink, State, StatefulBolt, TopologyBuilder, TopologyFailed
 from rainband.cli.main import run
 from rainband.sources import Block, Reader, Source, SourceSpout
 
@@ -63,20 +63,33 @@ def fresh_log():
     WRITTEN.clear()
 
 
-def test_each_gap_holds_the_job_until_it_is_activated():
+def test_each_gap_holds_the_job_until_it_is_accepted():
     with LocalCluster(virtual_clock=True) as cluster:
         running = cluster.submit(build())
         for written in ([1], [1, 11]):
             cluster.advance(40)
             LOG.extend([None, 10])
-            with pytest.raises(TopologyFailed, match=r"a row has expired.*rainband activate job"):
+            with pytest.raises(TopologyFailed, match=r"a row has expired.*rainband activate job --accept-gaps"):
                 running.wait_until(lambda now: False, 10)
             cluster.kill_worker("log")
             cluster.advance(10)
+            with pytest.raises(Refused, match="activate job --accept-gaps"):
+                running.activate()
+            running.activate(accept_tables=True)
+            cluster.advance(10)
             assert written == WRITTEN
-            running.activate()
+            assert running.statistics().health.findings[0].cure.endswith("--accept-gaps")
+            running.activate(accept_gaps=True)
         cluster.advance(10)
         assert (WRITTEN, running.failure()) == ([1, 11, 21], None)
+
+
+def test_accepting_tables_leaves_a_job_paused():
+    with LocalCluster(virtual_clock=True) as cluster:
+        running = cluster.submit(build())
+        running.deactivate()
+        running.activate(accept_tables=True)
+        assert running.summary().status == "INACTIVE"
 
 
 def test_a_job_that_only_copies_reports_the_gap_and_continues():

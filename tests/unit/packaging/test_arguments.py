@@ -1,6 +1,7 @@
 """The words after `--` reach the right parameters, with the right types."""
 
 from inspect import signature
+from pathlib import Path
 
 import pytest
 
@@ -25,6 +26,10 @@ def variadic(limit: int, *rest):
     return limit, rest
 
 
+def paths(folder: Path, out: "Path | None" = None, either: str | Path = ""):
+    return folder, out, either
+
+
 def call(function, line):
     bound = bind_words(signature(function), line.split(), "job.py")
     return function(*bound.args, **bound.kwargs)
@@ -42,18 +47,16 @@ def call(function, line):
         (unannotated, "false 3", (False, "3")),
         (unannotated, "--dry-run", (True, 0)),
         (text_first, "a=b limit=3", ("a=b", 3)),
-        (text_first, "--limit 3", ("--limit", 3)),
-        (variadic, "1 limit=3 --x false", (1, ("limit=3", "--x", "false"))),
+        (text_first, "limit=3 query=data", ("data", 3)),
+        (text_first, "--limit 3 data", ("data", 3)),
+        (text_first, "--query data", ("data", 0)),
+        (text_first, "query=limit=3", ("limit=3", 0)),
+        (variadic, "limit=3 a=b --x false", (3, ("a=b", "--x", "false"))),
+        (paths, "out=b a c", (Path("a"), Path("b"), "c")),
     ],
 )
 def test_words_are_bound(function, line, expected):
     assert call(function, line) == expected
-
-
-def test_a_name_that_is_taken_as_text_gets_a_warning(caplog):
-    assert call(text_first, "limit=3") == ("limit=3", 0)
-    assert "names 'limit' is passed as text to 'query'" in caplog.text
-    assert "def topology(*, query: str)" in caplog.text
 
 
 @pytest.mark.parametrize(
