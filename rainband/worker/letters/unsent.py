@@ -1,4 +1,4 @@
-"""The dead letters of rows that cannot be serialized."""
+"""The dead letters of rows that cannot be sent to one reader, because they cannot be serialized or have a bad key."""
 
 from __future__ import annotations
 
@@ -23,10 +23,7 @@ def give_up_unsent(local_task: LocalTask, tup: Tuple, target: Target, consumer: 
     tree = tup._anchor
     assert tree is None or isinstance(tree, Tree)
     if tup.stream not in (DEAD_LETTERS, LATE):
-        letter = letter_of(tup, reason)
-        letter.consumer = consumer
-        local_task.letters.add(letter)
-        announce(local_task, letter, tree)
+        give_up_for(local_task, tup, consumer, reason, shortened(tup.values))
         return
     source, stream, values, retries, why = tup.values
     row = (source, stream, shortened(values), retries, short(why), *tup._values[len(tup) :])
@@ -36,10 +33,20 @@ def give_up_unsent(local_task: LocalTask, tup: Tuple, target: Target, consumer: 
         target.deliver(row, tup._source, tree, False)
 
 
-def announce(local_task: LocalTask, letter: Letter, tree: Tree | None) -> None:
-    """Emit the letter of a row that could not be serialized. Its values become text, so that the letter can be."""
+def give_up_for(local_task: LocalTask, tup: Tuple, consumer: str, reason: str, shown: tuple[object, ...]) -> None:
+    """Make a dead letter of a tuple that has not reached `consumer`. Its subscribers get the values `shown`."""
+    tree = tup._anchor
+    assert tree is None or isinstance(tree, Tree)
+    letter = letter_of(tup, reason)
+    letter.consumer = consumer
+    local_task.letters.add(letter)
+    announce(local_task, letter, tree, shown)
+
+
+def announce(local_task: LocalTask, letter: Letter, tree: Tree | None, shown: tuple[object, ...]) -> None:
+    """Emit a letter with the values `shown`, which must be serializable even if its own are not."""
     emitter = local_task.runner.emitter
     emitter.run_queue.note_dead_letter(tree)
     out = emitter.output(DEAD_LETTERS)
-    row = letter.source, letter.stream, shortened(letter.values), 0, short(letter.reason)
+    row = letter.source, letter.stream, shown, 0, short(letter.reason)
     emitter.route(out, (*row, letter.time or 0.0) if out.timed else row, tree)
