@@ -14,13 +14,24 @@ from typing import Annotated, Any
 import msgspec
 
 from rainband.client.blobs import Control
-from rainband.client.running import sleep
-from rainband.client.states import PAGE_KEYS, StateReader, as_key, first_page
+from rainband.client.key_lookup import (
+    Found,
+    arrange_parts,
+    find_bolt,
+    find_keys,
+    has_window_starts,
+    list_forms_of_text,
+    name_key_parts,
+)
+from rainband.client.running import Running, sleep
+from rainband.client.states import PAGE_KEYS, StateReader, first_page
 from rainband.clock import Clock
 from rainband.errors import RainbandError, UsageError
 from rainband.messaging.rpc import RpcClient
 from rainband.records.record import Record
 from rainband.records.states import Page, Showing
+from rainband.state.key_text import Key
+from rainband.topology.plan import ComponentPlan, Plan
 
 HIDDEN_CURSORS_MAX = 10_000
 HINTED_KEYS, SPELLINGS_MAX = 3, 8
@@ -28,13 +39,15 @@ SHOWING = Showing(as_json=True, masked=True)
 
 
 class WantedStates(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The state of `keys`, each a list of its parts. Without them, up to `limit` keys from the `cursor` on.
+    """The state of `keys`, each a list of its parts. `texts` has keys as `rainband state --all` shows them instead.
 
+    Without either, the answer has up to `limit` keys from the `cursor` on.
     The question waits up to `timeout_s` seconds for workers that start or move.
     """
 
     component: str
     keys: list[list[Any]] | None = None
+    texts: list[str] | None = None
     cursor: str | None = None
     limit: Annotated[int, msgspec.Meta(ge=1, le=10_000)] = PAGE_KEYS
     timeout_s: Annotated[float, msgspec.Meta(ge=0, le=600)] = 30.0
@@ -63,19 +76,37 @@ class StateRoute:
 
     def answer(self, name: str, wanted: WantedStates) -> str:
         """A FoundStates as JSON."""
-        if wanted.keys is not None and wanted.cursor:
-            raise UsageError("the request has both keys and a cursor", "Leave out one of the two")
+        given = {"keys": wanted.keys, "texts": wanted.texts, "a cursor": wanted.cursor or None}
+        if len(named := [what for what, value in given.items() if value is not None]) > 1:
+            raise UsageError(f"the request has both {named[0]} and {named[1]}", "Leave out one of the two")
         with self._connection() as control:
             reader = StateReader(control, self._clock.now, sleep, name, wanted.component, SHOWING, wanted.timeout_s)
             if wanted.keys is not None:
-                keys = _keys_of(wanted.keys)
-                found: dict[str, Any] = {"states": reader.of_keys(keys, is_strict=True)}
-                found |= _hint(reader, [key for key, state in zip(keys, found["states"], strict=True) if not state])
+                answers = self._find_keys(reader, list(map(tuple, wanted.keys)))
+                found: dict[str, Any] = {"states": [state for _, state in answers]}
+                found |= _hint(reader, [key for key, state in answers if key is not None and not state])
+            elif wanted.texts is not None:
+                bolt = self._find_bolt(reader)
+                answers = find_keys(reader, [list_forms_of_text(text, bolt) for text in wanted.texts])
+                found = {"states": [state for _, state in answers]}
             else:
                 page = reader.page(self._page_at(wanted.cursor, wanted.limit))
                 found = {"states": [state for _, state in page.pairs], "keys": [key for key, _ in page.pairs]}
                 found["cursor"] = page.next and self._cursor_of(page.next, page.hides_keys)
         return msgspec.json.encode(found).decode()
+
+    def _find_keys(self, reader: StateReader, keys: list[Key]) -> list[Found]:
+        """A stream stores several fields as one tuple, which a request may leave flat. Only then is the plan needed."""
+        try:
+            return find_keys(reader, [[key] for key in keys], is_strict=True)
+        except UsageError:
+            bolt = self._find_bolt(reader)
+            if len(name_key_parts(bolt)) == len(bolt.key_fields) + has_window_starts(bolt):
+                raise
+            return find_keys(reader, [list(arrange_parts(key, bolt)) for key in keys])
+
+    def _find_bolt(self, reader: StateReader) -> ComponentPlan:
+        return find_bolt(Plan.decode(Running(reader.name, reader.control).summary().plan), reader.component)
 
     def _cursor_of(self, page: Page, hides_keys: bool) -> str:
         if not hides_keys:
@@ -135,10 +166,3 @@ def _spellings(part: Any) -> list[Any]:
     if type(part) is str and re.fullmatch(r"-?[0-9]{1,18}(\.[0-9]+)?", part):
         return [part, float(part) if "." in part else int(part)]
     return [part, str(part)] if type(part) in (int, float) else [part]
-
-
-def _keys_of(keys: list[list[Any]]) -> list[tuple[Any, ...]]:
-    try:
-        return list(map(as_key, keys))
-    except RecursionError:
-        raise UsageError("a key is nested too deeply") from None

@@ -1,8 +1,7 @@
-// Looks up the state of one key. The server hides the masked fields.
+// Looks up the state of one key. The server reads its spelling, and hides the masked fields.
 
 import { h } from "./dom.js";
 import { clock } from "./format.js";
-import { parse } from "./json.js";
 import { Requested } from "./live.js";
 import { problem, table } from "./words.js";
 
@@ -16,8 +15,8 @@ export class Lookup {
 
   submit(event, component) {
     event.preventDefault();
-    this.texts = new FormData(event.target).getAll("part");
-    this.question = new Requested(this.path, this.draw, { component, keys: candidates(this.texts) });
+    this.text = new FormData(event.target).get("key") ?? "";
+    this.question = new Requested(this.path, this.draw, { component, texts: [this.text] });
     this.question.request();
   }
 
@@ -26,30 +25,18 @@ export class Lookup {
     const question = this.question?.body.component === component && this.question;
     return h("section", { key: `lookup ${component}`, class: "lookup", "aria-label": "State of a key" }, h("h3", null, "State of a key"),
       h("form", { class: "seek", onsubmit: (event) => this.submit(event, component) },
-        parts.map((part) => h("label", null, `${part} `, h("input", { name: "part", required: true, spellcheck: "false", autocomplete: "off" }))),
+        parts.length > 0 && h("label", null, `${parts.join(", ")} `, h("input", { name: "key", size: 44, required: true, spellcheck: "false", autocomplete: "off" })),
         h("button", { disabled: question && question.busy }, "Look up")),
+      parts.length > 1 && h("p", { key: "help", class: "facts" }, "Separate the parts with spaces, and put quotes around a part that has one. ",
+        parts.at(-1) === "window_start" && "Give the window's start in seconds since 1970, or as a time such as 2026-03-02T10:00Z."),
       question && question.failed && problem(question.failed), question && question.found && this.result(question));
   }
 
   result({ found, at }) {
-    const state = found.states.find((one) => Object.keys(one).length > 0) ?? {};
+    const [state] = found.states;
     const rows = Object.entries(state).map(([name, value]) => ({ key: name, cells: [name, h("code", null, shorten(JSON.stringify(value)))] }));
-    const key = this.texts.join(" ") || "all keys";
+    const key = this.text || "all keys";
     return table(`${key}, at ${clock(at)}`, ["Attribute", "Value"], rows, `No attribute differs from its default for ${key}.`);
-  }
-}
-
-/** All keys that the texts may stand for. As on the command line, each is a JSON value if it can be, or else text. */
-function candidates(texts) {
-  return texts.reduce((keys, text) => keys.flatMap((key) => readings(text).map((part) => [...key, part])), [[]]);
-}
-
-function readings(text) {
-  try {
-    const value = parse(text);
-    return text.includes("{") ? [text] : [value, text];
-  } catch {
-    return [text];
   }
 }
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+import math
 from collections import deque
 from collections.abc import Collection, Mapping
 from typing import Any
@@ -12,6 +14,7 @@ from rainband.errors import ValueRefused
 from rainband.groupings.specs import FIELDS
 from rainband.messaging.values import check_value, encode_rows
 from rainband.models import family_of, field_names
+from rainband.state.key_text import to_json_form
 from rainband.topology.plan import Plan
 from rainband.topology.tuples import Tuple
 from rainband.worker.reporting.mask import DEPTH_MAX, MASKED, Mask
@@ -42,7 +45,7 @@ class StateShower:
         if self.mask.names:
             pairs = [(self._masked_key(key), self.mask.value(state)) for key, state in pairs]
         if self.as_json:
-            return msgspec.json.encode(as_json(pairs))
+            return msgspec.json.encode(as_json([(to_json_form(key), state) for key, state in pairs]))
         try:  # a scan calls this for each key, and `suppress` is slow
             return encode_rows(pairs)
         except ValueRefused:
@@ -63,8 +66,10 @@ def _sendable_state(state: dict[str, Any]) -> dict[str, Any]:
 def as_json(value: Any, depth: int = 0) -> Any:
     """The value in the types of JSON. Models become objects, and what JSON has no form for becomes text."""
     kind = type(value)
-    if value is None or kind in (int, float, bool):
+    if value is None or kind in (int, bool):
         return value
+    if kind is float:
+        return value if math.isfinite(value) else json.dumps(value)
     if kind is str:
         return value if value.isascii() else value.encode(errors="backslashreplace").decode()  # half a surrogate pair
     if depth > DEPTH_MAX:

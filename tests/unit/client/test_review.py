@@ -10,9 +10,9 @@ from rainband import LocalCluster, Tumbling
 from rainband.checkpoints.mapping import savepoint_of_positions
 from rainband.cli import options
 from rainband.cli.main import run
+from rainband.client.key_lookup import name_key_parts
 from rainband.client.review import review_deploy
 from rainband.client.savepoints import UNCHANGED, Adjustments
-from rainband.client.states import name_key_parts
 from rainband.nimbus.deploys.admission import apply_reshape
 from rainband.nimbus.entries import Reshape
 from rainband.records.deploys import KeptVersion, Version

@@ -1,0 +1,133 @@
+"""Finds the state of keys that were typed as words or sent as JSON, and so have lost their types."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from datetime import datetime
+from itertools import islice, product
+from typing import Any, NamedTuple
+
+from rainband.client.states import StateReader
+from rainband.errors import UsageError, did_you_mean
+from rainband.state.key_text import READINGS_MAX, Key, needs_scan, parse_word, read_form, to_json_form
+from rainband.topology.plan import ComponentPlan, Plan
+
+WINDOW_START = "window_start"
+WORDS_MAX = 64
+
+
+class Found(NamedTuple):
+    """A key with the types that it is stored with, and its state. Without state, it is the first reading, if any."""
+
+    key: Key | None
+    state: dict[str, Any]
+
+
+def find_bolt(plan: Plan, name: str) -> ComponentPlan:
+    """Return the component whose keys are meant. Raises UsageError if the plan has none of that name."""
+    if name not in plan.components:
+        stateful = sorted(known.id for known in plan.components.values() if known.states)
+        fix = did_you_mean(name, stateful) or f"Components with state: {', '.join(stateful) or 'none'}"
+        raise UsageError(f"{name!r:.80} has no state", fix)
+    return plan.components[name]
+
+
+def name_key_parts(bolt: ComponentPlan) -> list[str]:
+    """Return the names of the words that users pass as a key."""
+    fields = bolt.keyed_by[0].field.split(", ") if bolt.keyed_by and bolt.key_fields else []
+    return [*(fields if any(fields) else bolt.key_fields), *[WINDOW_START] * has_window_starts(bolt)]
+
+
+def has_window_starts(bolt: ComponentPlan) -> bool:
+    """Whether each window has its own state. The last rows of a key are one window, and panes are one list."""
+    window = bolt.layout.get("window", "")
+    return bool(window) and not window.startswith("Last(") and "aggregate" not in bolt.layout
+
+
+def list_forms(words: Sequence[str], bolt: ComponentPlan) -> list[Key]:
+    """Return the keys in JSON form that the words may stand for. 17 is a number in the first place, and else text."""
+    if len(words) > WORDS_MAX:
+        raise UsageError(f"a key has at most {WORDS_MAX} parts", "Put quotes around a part that has spaces")
+    choices = [[word] if (parsed := parse_word(word)) == word else [parsed, word] for word in words]
+    return [form for parts in islice(product(*choices), READINGS_MAX) for form in arrange_parts(parts, bolt)]
+
+
+def list_forms_of_text(text: str, bolt: ComponentPlan) -> list[Key]:
+    """Return the same for a whole line: one part as it stands, or words with the quotes of a shell."""
+    forms = list_forms([text], bolt) if text.strip() else []
+    with suppress(ValueError):  # an apostrophe that quotes nothing
+        forms += list_forms(shlex.split(text), bolt)
+    return forms
+
+
+def arrange_parts(parts: Key, bolt: ComponentPlan) -> Iterator[Key]:
+    """Yield the keys of `bolt` that have these parts: its fields, which may be one tuple, and a window's start."""
+    width = len(bolt.key_fields)
+    splits: list[tuple[Key, Key]] = [(parts, ())]
+    if parts and bolt.has_records and (has_window_starts(bolt) or "window" not in bolt.layout):
+        splits.insert(0, (parts[:-1], (_to_seconds(parts[-1]),)))
+    for fields, start in splits:
+        if len(fields) == width or not parts:  # shared state needs no key
+            yield *fields, *start
+        elif width == 1 and len(fields) > 1:
+            yield list(fields), *start
+
+
+def _to_seconds(start: Any) -> Any:
+    """A window's start may also be written as a time with its zone."""
+    with suppress(TypeError, ValueError):
+        if (moment := datetime.fromisoformat(start)).tzinfo is not None:
+            return moment.timestamp()
+    return start
+
+
+def find_keys(reader: StateReader, wanted: Sequence[Sequence[Key]], *, is_strict: bool = False) -> list[Found]:
+    """Look up each wanted key, given as its JSON forms. The first reading that has state counts.
+
+    One question covers all readings. Only the keys that no reading can express cost a scan.
+    """
+    try:
+        readings = [[key for form in forms for key in _read_key(form)] for forms in wanted]
+    except RecursionError:
+        raise UsageError("a key is nested too deeply") from None
+    states = iter(reader.of_keys([key for keys in readings for key in keys], is_strict=is_strict))
+    found = []
+    for keys in readings:
+        answers = [Found(key, next(states)) for key in keys]
+        found.append(next((answer for answer in answers if answer.state), Found(keys[0] if keys else None, {})))
+    sought = [
+        (at, to_json_form(form))
+        for at, forms in enumerate(wanted)
+        for form in forms
+        if not found[at].state and needs_scan(form)
+    ]
+    for key, state in reader.scan() if sought else ():
+        listed = to_json_form(key)
+        for at in [at for at, form in sought if form == listed]:
+            found[at] = Found(key, state)
+    return found
+
+
+def _read_key(form: Key) -> Iterator[Key]:
+    return islice(product(*map(read_form, form)), READINGS_MAX)
+
+
+def restore_types(reader: StateReader, bolt: ComponentPlan, forms: Sequence[Key]) -> list[Key]:
+    """Return the keys to edit, with the types that they are stored with. One that has no state keeps its JSON types."""
+    keys = [next(_read_key(form), form) for form in forms]
+    unclear = {at: list(_read_key(form)) for at, form in enumerate(forms)}
+    unclear = {at: readings for at, readings in unclear.items() if len(readings) > 1}
+    if not unclear or not bolt.states or bolt.is_sql:
+        return keys
+    probes = {at: [forms[at]] for at in unclear}
+    if has_window_starts(bolt):  # an edit names no window, but a question must
+        windows = {repr(to_json_form(key[:-1])): key[-1:] for key, _ in reader.scan()}
+        for at, readings in unclear.items():
+            starts = [windows.get(repr(to_json_form(key))) for key in readings]
+            probes[at] = [(*forms[at], *start) for start in starts if start]
+    for at, (key, state) in zip(probes, find_keys(reader, list(probes.values())), strict=True):
+        if state and key is not None:
+            keys[at] = key[: len(forms[at])]
+    return keys

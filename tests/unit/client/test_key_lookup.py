@@ -1,0 +1,142 @@
+"""Whatever `rainband state --all` lists is found by the text that it shows, by the command and over HTTP."""
+
+import json
+import shlex
+from dataclasses import dataclass
+from datetime import UTC, date, datetime, time, timedelta
+from decimal import Decimal
+from enum import Enum
+from ipaddress import ip_address
+from types import SimpleNamespace
+from uuid import UUID
+
+import pytest
+
+from rainband import LocalCluster, Spout, State, TopologyBuilder, Tumbling, WindowedBolt
+from rainband.cli import options
+from rainband.cli.main import run
+from rainband.clock import SystemClock
+from rainband.streams import StreamBuilder
+from rainband.ui.states import StateRoute, WantedStates
+
+
+class Size(Enum):
+    SMALL = "small"
+
+
+@dataclass(frozen=True)
+class Seat:
+    row: int
+    letter: str
+
+
+ID = UUID(int=7)
+KEYS = [
+    *("tea", "New  York", "it's", 'a "b" $c\'', "", "a\nb", "17", "null", "b'x'", "é", "2026-01-01", 17, -0.1, None),
+    *(ID, date(2026, 3, 2), datetime(2026, 3, 2, 10), datetime(2026, 3, 2, 10, tzinfo=UTC), time(9), timedelta(1)),
+    *(Decimal("0.10"), Decimal(8), float("inf"), b"\xff raw", ("tea", 300), (ID, date(2026, 3, 2)), ("one",)),
+    *(frozenset({2, 1, 30}), Size.SMALL, Seat(1, "a"), ("ann", Size.SMALL), ip_address("10.0.0.1")),
+]
+
+
+class Hourly(WindowedBolt):
+    window = Tumbling(3600)
+    lateness_s = 10_000
+    cents = State(0)
+
+    def execute(self, tup):
+        self.cents += tup["cents"]
+
+    def execute_window(self, window):
+        pass
+
+
+class Job:
+    def __init__(self, cluster, topology, monkeypatch, capsys):
+        self.cluster = cluster
+        self.capsys = capsys
+        self.running = cluster.submit(topology)
+        cluster.advance(5)
+        client = SimpleNamespace(topology=lambda *_, **__: self.running, close=lambda: None)
+        monkeypatch.setattr(options, "connect", lambda *_: client)
+
+    def type(self, *words):
+        assert run(["state", "job", "total", *words]) == 0
+        return self.capsys.readouterr().out.splitlines()
+
+    def post(self, **body):
+        return json.loads(StateRoute(self.cluster, SystemClock()).answer("job", WantedStates("total", **body)))
+
+    def check_listed_keys(self):
+        listed = dict(line.rsplit(": ", 1) for line in self.type("--all"))
+        page = self.post()
+        assert [self.type("--", *shlex.split(text))[0] for text in listed] == list(listed.values())
+        assert self.post(texts=list(listed))["states"] == page["states"]
+        assert self.post(keys=page["keys"])["states"] == page["states"]
+        return listed
+
+
+@pytest.fixture
+def start(monkeypatch, capsys):
+    with LocalCluster(virtual_clock=True) as cluster:
+        yield lambda builder: Job(cluster, builder.create_topology(), monkeypatch, capsys)
+
+
+def open_source(rows, outputs):
+    """Its input never ends, so windows stay open."""
+
+    class Rows(Spout):
+        event_time = "at"
+
+        def next_tuple(self):
+            if rows:
+                self.emit(rows.pop(0))
+
+    Rows.outputs = outputs
+    return Rows()
+
+
+def test_keys_of_every_type(start):
+    builder = StreamBuilder("job")
+    builder.source(list(enumerate(KEYS, 1))).key_by(lambda row: row[1]).sum(lambda row: row[0], name="total").to(
+        "end", len
+    )
+    job = start(builder)
+    listed = job.check_listed_keys()
+    assert len(listed) == len(KEYS)
+    assert {"'tea'", "'\"17\"'", "17", f"'{ID}'", "'2026-03-02'", "'tea' 300"} <= listed.keys()
+    assert job.post(texts=["New  York", "it's", '["tea",300]', "tea 301"])["states"] == [
+        *[{"value": KEYS.index(key) + 1} for key in ("New  York", "it's", ("tea", 300))],
+        {},
+    ]
+
+
+def test_a_key_of_several_fields_is_found_and_deleted_by_its_words(start):
+    builder = StreamBuilder("job")
+    rows = [{"id": ID, "cents": 300}, {"id": ID, "cents": 5}]
+    builder.source(rows).key_by("id", "cents").sum(lambda _: float("inf"), name="total").to("end", len)
+    job = start(builder)
+    assert job.post(keys=[[str(ID), 300]])["states"] == [{"value": "Infinity"}]
+    assert job.type(str(ID))[0].endswith("total ID CENTS")
+    job.type(str(ID), "300", "--delete")
+    assert list(job.check_listed_keys()) == [f"'{ID}' 5"]
+
+
+def test_a_windowed_total_of_a_stream_takes_only_the_key(start):
+    builder = StreamBuilder("job")
+    rows = builder.source(open_source([("tea", 300, 7200), ("tea", 500, 7201)], ["item", "cents", "at"]))
+    rows.key_by("item").window(Tumbling(3600), lateness_s=5).sum("cents", name="total").to("end", len)
+    job = start(builder)
+    assert "800" in job.check_listed_keys()["'tea'"]
+    assert job.type("tea", "7200")[0].endswith("total ITEM")
+
+
+def test_a_window_is_found_by_its_start_and_deleted_by_its_key(start):
+    builder = TopologyBuilder("job")
+    builder.set_spout("rows", open_source([(ID, 300, 7200), (ID, 500, 10_800)], ["id", "cents", "at"]))
+    builder.set_bolt("total", Hourly(), parallelism=2).fields_grouping("rows", ["id"])
+    job = start(builder)
+    assert len(job.check_listed_keys()) == 2
+    assert job.type(str(ID), "1970-01-01T02:00Z") == ["cents = 300"]
+    job.type(str(ID), "--delete")
+    assert job.type("--all") == []
