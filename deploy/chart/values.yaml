@@ -83,7 +83,7 @@ jobs: {}
 #    requirements: [requirements.txt]
 #    options: [--verify=30]         # further options of `rainband submit`
 #    stateChanges:                  # applied only by the first deploy with this version
-#      {version: v2, drop: [count.old], rename: {count.sum: count.total}, skipUnloadable: false}
+#      {version: v2, drop: [count.old], rename: {count.sum: count.total}, keep: [], skipUnloadable: false}
 
 # Values for the pods of all jobs and for the one that waits for the rollout, such as resources or tolerations.
 jobDefaults: {}

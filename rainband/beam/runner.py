@@ -35,6 +35,7 @@ class RainbandOptions(PipelineOptions):  # type: ignore[misc]
     - `--rainband_nimbus`: The Nimbus addresses of a cluster. Without it, the job runs in this process.
     - `--rainband_workers`: The number of workers (default: 1).
     - `--rainband_config`: A rainband setting as KEY=VALUE. It may be repeated.
+    - `--rainband_keep_state`: A step whose state still fits, although an `--update` was refused. It may be repeated.
 
     The runner also honors `--job_name`, `--update`, `--transform_name_mapping` and `--requirements_file`.
     """
@@ -46,6 +47,8 @@ class RainbandOptions(PipelineOptions):  # type: ignore[misc]
         parser.add_argument("--rainband_workers", type=int, metavar="N", help="The number of workers (default: 1).")
         config = "A rainband setting, such as topology.state.memory.mb=256. May be repeated."
         parser.add_argument("--rainband_config", action="append", metavar="KEY=VALUE", help=config)
+        kept = "A step whose state still fits, although the refusal of an --update doubts that. May be repeated."
+        parser.add_argument("--rainband_keep_state", action="append", metavar="STEP", help=kept)
 
 
 class RainbandRunner(PipelineRunner):  # type: ignore[misc]
@@ -89,7 +92,8 @@ class RainbandRunner(PipelineRunner):  # type: ignore[misc]
             note_for_updates(fused.stages, job.key_classes)
             topology = topology_of(name, fused, job, settings)
             if client is not None:
-                running = launching.submit(client, topology, update)
+                kept = options.view_as(RainbandOptions).rainband_keep_state or ()
+                running = launching.submit(client, topology, update, kept)
                 log.info("submitted %s; to watch it: rainband monitor %s", running.name, running.name)
             else:
                 running = launching.start_here(resources, topology, settings, job.has_test_stream)

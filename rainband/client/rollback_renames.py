@@ -21,7 +21,7 @@ def with_reversed_renames(
 
     `target` is the version to return to, or 0 for a deploy that is no rollback. The user's own choices come first.
     """
-    dropped, chosen = adjustments.checked()
+    dropped, chosen = adjustments.without_keeping().checked()
     if not target or EVERYTHING in dropped:
         return adjustments
     versions = expect(control.call(GetVersions(name)), Versions)
@@ -33,9 +33,12 @@ def with_reversed_renames(
     saved = Plan.decode(savepoint.plan) if savepoint is not None and savepoint.plan else latest
     way = find_way(versions.earlier, find_author(versions.earlier, number, latest, saved), target)
     decided = {*dropped, *chosen}
+    reversals = compose_renames(way, saved, Plan.decode(plans[target]))
     renames = {}
-    for old, new in compose_renames(way, saved, Plan.decode(plans[target])).items():
+    for old, new in reversals.items():
         component = old if old in saved.components else old.rpartition(".")[0]
         if old not in decided and component not in dropped and new not in chosen.values():
             renames[old] = new
-    return replace(adjustments, rename_state=renames | chosen)
+    renames |= chosen
+    settled = [old for old, new in reversals.items() if renames.get(old) == new]
+    return replace(adjustments, rename_state=renames, settled=(*adjustments.settled, *settled))

@@ -76,6 +76,7 @@ class DeployOrder(Order, frozen=True):
     inactive: bool = False
     drop_state: tuple[str, ...] = ()
     rename_state: dict[str, str] = {}
+    keep_state: tuple[str, ...] = ()
     version: str | None = None
     overwrite: bool = False
     parameters: dict[str, str] = {}

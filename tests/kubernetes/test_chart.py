@@ -142,6 +142,7 @@ def test_several_nimbuses_and_a_pool(release, tmp_path):
         (r"nimbus.config.nimbus\.versions\.kept=-1", "must be a whole number"),
         ("supervisor.podPatch.spec.containers[0].name=supervsor", "has no image"),
         ("jobs.a.target=a.py,jobs.a.options={--drop-state=count}", "Use stateChanges"),
+        ("jobs.a.target=a.py,jobs.a.options={--keep-state=count}", "Use stateChanges"),
         ("jobs.a.target=a.py,jobs.a.stateChanges.drop={count}", "version"),
         ("jobs.a.target=a.py,jobs.b.target=b.py,jobs.b.name=a", "same name"),
         ("ui.proxy.image=login", "ports"),

@@ -40,10 +40,11 @@ spec:
 {{- $args = append $args (print "--once=" (toJson .version | trimAll "\"")) -}}
 {{- range .drop }}{{ $args = append $args (print "--drop-state=" .) }}{{ end -}}
 {{- range $old, $new := .rename }}{{ $args = append $args (print "--rename-state=" $old "=" $new) }}{{ end -}}
+{{- range .keep }}{{ $args = append $args (print "--keep-state=" .) }}{{ end -}}
 {{- if .skipUnloadable }}{{ $args = append $args "--skip-unloadable" }}{{ end -}}
 {{- end -}}
 {{- range $job.options -}}
-{{- if regexMatch "^--(drop-state|rename-state|skip-unloadable|once)" . -}}
+{{- if regexMatch "^--(drop-state|rename-state|keep-state|skip-unloadable|once)" . -}}
 {{- fail (printf "jobs.%s.options: %s would apply to every later deploy. Use stateChanges" (first $) .) -}}
 {{- end -}}
 {{- end -}}

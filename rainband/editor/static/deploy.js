@@ -97,7 +97,7 @@ export class Deploy {
       }
       let { text } = draft;
       for (const edit of emptyingEdits(asked)) ({ text } = await call("edit", { name: draft.name, text, edit }));
-      const order = { name: draft.name, text, version: draft.file.version, overwrite: asked.overwrite, replace: asked.replaces, drop_state: asked.handover.dropState, rename_state: asked.handover.renameState, parameters: draft.values };
+      const order = { name: draft.name, text, version: draft.file.version, overwrite: asked.overwrite, replace: asked.replaces, drop_state: asked.handover.dropState, rename_state: asked.handover.renameState, keep_state: asked.handover.keepState, parameters: draft.values };
       if (isDryRun) [asked.found, asked.now] = [await call("deploy", { ...order, dry_run: true }), asked.resumes ? { components: {} } : asked.replaces && await ask(this.path)];
       else await this.submit(order, asked);
     } catch (error) {

@@ -24,7 +24,7 @@ export class Rollback {
   }
 
   get trial() {
-    const choices = this.withState ? { force: this.force } : { drop_state: this.handover.dropState, rename_state: this.handover.renameState };
+    const choices = this.withState ? { force: this.force } : { drop_state: this.handover.dropState, rename_state: this.handover.renameState, keep_state: this.handover.keepState };
     return { to: this.version.number, with_state: this.withState, ...choices };
   }
 
