@@ -6,7 +6,6 @@ quotes where they add nothing. Neither says which type the part has, so reading 
 
 from __future__ import annotations
 
-import ast
 import json
 import math
 import re
@@ -27,6 +26,7 @@ from rainband.models import family_of, field_names
 TYPES_IN_TEXT = (UUID, date, datetime, time, timedelta, bytes)
 DECIMAL = re.compile(r"-?(\d+\.\d+|[\d.]+E[+-]\d{1,6}|Infinity)")
 OBJECT_REPR = re.compile(r"<\w+[.:].*>|[A-Z]\w*\(.+\)", re.DOTALL)  # of an enum's member, an address or a path
+BYTES_REPR = re.compile(r"""b(['"])([^\\]|\\[\\'tnr]|\\x[0-9a-f]{2})*\1""")
 READINGS_MAX = 256
 
 Key = tuple[Any, ...]
@@ -76,9 +76,9 @@ def _spell_part(part: Any) -> str:
 
 def parse_word(word: str) -> Any:
     """Return what a word stands for in the first place: a JSON value or bytes if it can be, and otherwise text."""
-    with suppress(ValueError, SyntaxError, RecursionError):
-        if re.fullmatch(r"""b('.*'|".*")""", word) and isinstance(data := ast.literal_eval(word), bytes):
-            return data
+    with suppress(ValueError, RecursionError):
+        if BYTES_REPR.fullmatch(word):
+            return word[2:-1].encode("ascii").decode("unicode_escape").encode("latin-1")
         return msgspec.json.decode(word)
     return word
 

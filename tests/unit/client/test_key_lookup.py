@@ -90,7 +90,7 @@ def open_source(rows, outputs):
 
         def next_tuple(self):
             if rows:
-                self.emit(rows.pop(0))
+                self.emit(rows.pop(0), message_id=len(rows))
 
     Rows.outputs = outputs
     return Rows()
