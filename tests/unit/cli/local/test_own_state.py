@@ -7,7 +7,9 @@ from pathlib import Path
 import pytest
 
 from rainband import Sink, Spout, State, StatefulBolt, TopologyBuilder
+from rainband.cli.local.local_options import LocalOptions
 from rainband.cli.local.own_state import choose_own_state
+from rainband.cli.local.run_marks import mark_run
 from rainband.sources import FileSpout, IterableSpout, KafkaSpout, SocketSpout, WebhookSpout, WebSocketSpout
 
 FIELDS = {"outputs": ["n"]}
@@ -161,3 +163,59 @@ def test_a_run_that_cannot_continue_is_refused_and_names_the_folder(capsys, edit
     assert problem in error
     assert "shop.state" in error
     assert Path("shop.state/shop/checkpoint").exists()
+
+
+class NamedLedger(Ledger):
+    def __init__(self, book):
+        self.book = book
+
+
+class Picky(Total):
+    def prepare(self, context):
+        self.context = context
+
+    def execute(self, tup):
+        if tup["n"] < 0:
+            self.context.dead_letter(tup.values, "a refund", fields=tup.fields)
+        else:
+            super().execute(tup)
+
+
+def build_shop(queue="real", books=("real",), step=Total):
+    spout = Queue(ends=True)
+    spout.queue = queue
+    builder = TopologyBuilder("shop", config={"topology.spout.ack": "saved"})
+    builder.set_spout("orders", spout)
+    builder.set_bolt("total", step()).global_grouping("orders")
+    for number, book in enumerate(books):
+        builder.set_bolt(f"ledger{number}", NamedLedger(book)).shuffle_grouping("total")
+    return builder
+
+
+@pytest.mark.slow
+def test_only_the_same_job_continues_unasked(capsys, monkeypatch):
+    assert run(build_shop(), [1000]) == 0
+    for other, what in [({"queue": "test"}, "sources"), ({"books": ["test"]}, "sinks"), ({"books": "ab"}, "sinks")]:
+        assert run(build_shop(**other)) == 3
+        assert f"that run had other {what}" in capsys.readouterr().err
+    assert run(build_shop(step=Picky), [1]) == 0
+    monkeypatch.setattr(sys, "argv", ["job.py", "--real"])
+    assert run(build_shop()) == 3
+    assert "that run had other arguments" in capsys.readouterr().err
+    QUEUE.append(1)
+    build_shop().run(state="shop.state")
+    assert run(build_shop(), [1]) == 0
+    assert WRITTEN == [1000, 1001, 1002, 1003]
+
+
+def test_the_marks_of_a_run_have_its_kafka_group_but_no_password():
+    def mark(spout):
+        return mark_run(build(spout).create_topology(), LocalOptions()).plan.run_marks
+
+    groups = [mark(KafkaSpout("orders", servers="localhost", group=group, **FIELDS)) for group in "aab"]
+    assert groups[0] == groups[1] != groups[2]
+    assert mark(WebSocketSpout("ws://me:old@shop", **FIELDS)) == mark(WebSocketSpout("ws://me:new@shop", **FIELDS))
+
+
+def test_an_old_dead_letter_fails_no_later_run():
+    assert [run(build_shop(step=Picky), rows) for rows in ([-1], [1], [-2])] == [1, 0, 1]
