@@ -13,7 +13,9 @@ FINAL: Final = "final"  # the method, an entry of the aggregate's layout, and th
 UPDATES_ON: Final = "updates on "  # begins a layout entry for each stream of such an aggregate that bypasses final()
 AT_END: Final = float_info.max  # only the end of the input moves a watermark past this time
 
-ALL_INPUT: Final = "all input"  # in the "window" of a SQL step's layout: it releases its results at the end of the input
+ALL_INPUT: Final = (
+    "all input"  # in the "window" of a SQL step's layout: it releases its results at the end of the input
+)
 START_OVER: Final = (
     "To compute them again from all input, pass --drop-state '*'. For results that each run continues, also set "
     "follow = true on the table, and run it with --bounded"

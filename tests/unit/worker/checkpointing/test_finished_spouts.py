@@ -68,7 +68,8 @@ def test_routine_operations_leave_a_seed_finished(cluster, after):
 
 
 @pytest.mark.parametrize(
-    ("options", "expected"), [({"keep_state": ["seed"]}, 10), ({"drop_state": ["seed"]}, 15), ({"drop_state": ["*"]}, 5)]
+    ("options", "expected"),
+    [({"keep_state": ["seed"]}, 10), ({"drop_state": ["seed"]}, 15), ({"drop_state": ["*"]}, 5)],
 )
 def test_the_user_chooses_for_an_edited_seed(cluster, options, expected):
     running = cluster.submit(build(Seed()))
