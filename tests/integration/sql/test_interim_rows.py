@@ -6,6 +6,7 @@ import pytest
 
 from kit.changes import Tables, keyed, logged
 from kit.queries import append, bag, cluster_to_kill_in, outcome, topology_of
+from rainband import Refused
 
 OWN_COUNT = "(SELECT count(*) FROM a e WHERE e.k IS NOT DISTINCT FROM a.k)"
 POSITIVE = "(SELECT count(*) FROM a e WHERE e.k = a.k AND e.v > 0)"
@@ -69,3 +70,17 @@ def test_a_deploy_may_leave_the_bolt_for_failures_out(tmp_path, cluster, monkeyp
     append(tmp_path / "a.jsonl", [{"id": 2, "k": "good", "v": 1}])
     cluster.advance(3)
     assert ("result-failures" in running.plan.components, logged()) == (False, bag([(1, 30), (2, 30)]))
+
+
+def test_a_deploy_without_the_bolt_for_failures_waits_for_its_failed_rows(tmp_path, cluster, monkeypatch):
+    script = keyed(tmp_path, [{"id": 2, "k": "bad", "v": 0}]) + SHARE
+    monkeypatch.setattr("rainband.sql.running.failures.TICKS", 100)
+    running = cluster.submit(topology_of(script))
+    cluster.advance(3)
+    monkeypatch.setattr("rainband.sql.topology.Assembly._has_interim_rows", lambda *_: False)
+    with pytest.raises(Refused, match="failed rows in 'result-failures' are not dead letters yet"):
+        cluster.submit(topology_of(script), replace=True)
+    cluster.advance(15)
+    running = cluster.submit(topology_of(script), replace=True)
+    cluster.advance(1)
+    assert len(running.dead_letters().letters) == 1

@@ -2,10 +2,11 @@
 
 import pytest
 
-from rainband import LocalCluster, Refused
+from rainband import LocalCluster, RainbandError, Refused
 from rainband.sql import Query
 
 COUNT = "SELECT {} AS k, count(*) AS n FROM {} GROUP BY k"
+NAMED = "CREATE TABLE t (who TEXT, shop TEXT) WITH (connector = 'file', path = '{}');"
 
 
 @pytest.fixture
@@ -40,8 +41,35 @@ def test_another_file_or_key_is_refused_with_advice_that_works(deploy):
 
 @pytest.mark.slow
 def test_a_table_with_a_name_may_read_another_file(deploy):
-    table = "CREATE TABLE t (who TEXT, shop TEXT) WITH (connector = 'file', path = '{}');" + COUNT.format("who", "t")
-    assert [deploy(table.format(path)) for path in ("a.csv", "b.csv")] == [[("ann", 1)], [("ben", 1)]]
+    table = NAMED + "SELECT who FROM t"
+    assert [deploy(table.format(path)) for path in ("a.csv", "b.csv")] == [[("ann",)], [("ben",)]]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "query",
+    [
+        COUNT.format("shop", "t"),
+        "SELECT count(*) FROM t",
+        "SELECT DISTINCT shop FROM t",
+        "SELECT shop, row_number() OVER (PARTITION BY shop ORDER BY who) FROM t",
+        "SELECT shop FROM t ORDER BY shop LIMIT 1",
+    ],
+)
+def test_a_finished_total_refuses_another_file_at_its_start(deploy, query):
+    first = deploy(NAMED.format("a.csv") + query)
+    with pytest.raises(Refused, match=r"results are final, .* but is now b\.csv"):
+        deploy(NAMED.format("b.csv") + query)
+    assert deploy(NAMED.format("b.csv") + query, drop_state=["*"]) == first
+
+
+@pytest.mark.slow
+def test_a_finished_total_fails_instead_of_dropping_the_rows_of_a_grown_file(deploy, tmp_path):
+    script = NAMED.format("a.csv") + COUNT.format("shop", "t")
+    assert deploy(script) == [("north", 1)]
+    (tmp_path / "a.csv").write_text("who,shop\nann,north\nben,north\n")
+    with pytest.raises(RainbandError, match="'t' has more rows, but an earlier run has ended its input"):
+        deploy(script)
 
 
 @pytest.mark.slow
