@@ -13,6 +13,7 @@ from rainband.beam.chunks import unpack
 from rainband.beam.operator import StageOperator
 from rainband.beam.stages import Kind
 from rainband.beam.times import MIN, micros_of
+from rainband.topology.source_traits import SourceTraits
 
 
 class Stateless(StageOperator):
@@ -78,6 +79,9 @@ class Vacancy(Spout):
     def __init__(self, is_dated: bool) -> None:
         if is_dated:
             self.event_time = earliest
+
+    def _describe_source(self) -> SourceTraits:
+        return SourceTraits(has_only_new_rows=True)  # it has none that an update could repeat
 
     def next_tuple(self) -> None:
         self.finish()
