@@ -63,6 +63,16 @@ def why_suspect(sink: ComponentPlan) -> str:
     return f"{table_of(sink)} {harm}, because the topology has gone back to an older state"
 
 
+def warn_of_lost_calls(plan: Plan, since: str) -> list[str]:
+    """Return a warning for each bolt whose functions have changed its state, because no source repeats those calls."""
+    return [
+        f"{plan.labels.get(bolt.id, bolt.id)} loses any changes that calls have made since {since}, although they were "
+        "answered. A caller that repeats one of them gets a new answer"
+        for bolt in plan.components.values()
+        if bolt.is_changed_by_calls
+    ]
+
+
 def how_to_mend(topology: str) -> str:
     return f"Repair or refill it, and then run: rainband activate {topology} --accept-tables"
 

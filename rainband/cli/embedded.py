@@ -12,6 +12,7 @@ from rainband.errors import UsageError
 
 if TYPE_CHECKING:
     from rainband.config.settings import Config
+    from rainband.drpc.server import DRPCServer
     from rainband.supervisor.embedded import EmbeddedCluster, Ended
 
 SLOTS_MIN = 4
@@ -36,6 +37,16 @@ def embedded_cluster(config: Config, supervisors: int, slots: int | None, verbos
         settings=shared,
         verbose=verbose,
     )
+
+
+def make_drpc_server(config: Config, as_json: bool) -> DRPCServer | None:
+    """The server for served functions, not started yet. None if the settings name one that this process cannot be."""
+    from rainband.drpc.embedded import SERVERS, StandbyServer, take_named_address
+
+    def announce(address: str) -> None:
+        print_note(json.dumps({"drpc": address}) if as_json else f"calls       {address}/drpc/FUNCTION")
+
+    return take_named_address(config) if SERVERS in config.explicit else StandbyServer(config, announce)
 
 
 def shared_ports(config: Config, supervisors: int, slots: int | None) -> tuple[int, tuple[int, ...]]:

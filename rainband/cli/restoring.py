@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
+from rainband.checkpoints.going_back import warn_of_lost_calls
 from rainband.cli.text.output import print_error, print_note, print_result
 from rainband.client.backups import Restorer
 from rainband.client.restore_selection import RestoreSelection
@@ -76,6 +77,7 @@ class RestoreRun:
         source = "savepoint" if self.selection.source.is_savepoint else record.source
         tables = table_notes(self.restorer.control, name)
         plan = Plan.decode(record.plan)
+        warnings = warn_of_lost_calls(plan, moment(record.at))
         document = {
             "name": name,
             "done": "restored",
@@ -86,12 +88,14 @@ class RestoreRun:
             "lineage": submitted.lineage,
             "tables": tables,
         }
+        if warnings:
+            document["warnings"] = warnings
         if name in self.selection.start_over:
             start = "from the beginning"
         else:
             start = f"as of {moment(record.at)}, from the {source}"
         print_result(self.as_json, document, f"{name} restored: version {record.version}, {start}")
-        for line in tables:
+        for line in [*tables, *[f"warning: {warning}" for warning in warnings]]:
             print_note(line)
         if plan.is_outdated:
             print_note(f"{name} is from rainband {plan.release}, and waits for a deploy: {plan.resubmit_command}")

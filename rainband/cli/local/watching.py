@@ -51,16 +51,17 @@ def watch(
     wait: Callable[[float], bool],
     retries_s: dict[str, float] | None = None,
     output: OutputWatch | None = None,
+    is_serving: bool = False,
 ) -> tuple[str, bool]:
     """Report errors and progress until `until`, or until the topology is drained, cannot start or loses its reader.
 
     Returns the reason if broken code stops the line before that, and whether it was drained. A later look may not say
-    so, while a sink is told of the next checkpoint.
+    so, while a sink is told of the next checkpoint. A run that `is_serving` functions goes on when it is drained.
     """
     stopped = StoppedLine(retries_s)
     reported = clock.now()
     statistics = running.statistics()
-    while not statistics.drained:
+    while is_serving or not statistics.drained:
         first_errors.update(running, statistics)
         if output is not None and output.must_end(first_errors.latest):
             return "", False
@@ -70,8 +71,10 @@ def watch(
             return stopped.reason, False
         if now >= reported + every_s:
             reported = now
-            report(statistics)
-        if wait(min(until, reported + every_s, stopped.due_at) - now):
+            if not statistics.drained:
+                report(statistics)
+        due_at = min(until, reported + every_s, stopped.due_at)
+        if wait(due_at - now) and (not statistics.drained or clock.now() >= due_at):
             statistics = running.statistics()
     return "", True
 

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 NUMBER_WIDTH = 6  # of what `number` and `latency` make
 FLOW = ("tasks", "in/s", "out/s", "p50", "p99", "queued", "busy", "blocked", "errors")
 WIDEST_NAME = 24
-TEXTS = ("component", "worker", "state", "hot key", "waits for", "sink", "delivery")
+TEXTS = ("component", "worker", "state", "hot key", "waits for", "sink", "delivery", "function")
 STANDS_S = 2.0  # a clock that has not moved for longer stands still
 DAY_S = 86400.0
 ALL_VERSIONS = "DEAD and LATE cover all versions. The other totals cover only this one."
@@ -172,6 +172,17 @@ def sinks(now: Statistics, width: int) -> str:
         if sink.delivery:
             rows.append((name, sink.delivery.replace("-", " "), latency(sink.delay.p50_s), latency(sink.delay.p99_s)))
     return columns(("sink", "delivery", "delay p50", "delay p99"), rows, width) if rows else ""
+
+
+def functions(now: Statistics, width: int) -> str:
+    """A line for each served function, with its calls, errors and latency. Empty without any."""
+    rows = []
+    for component in in_order(now):
+        for name, one in now.components[component].functions.items():
+            counts = map(number, (one.calls_per_s, one.calls, one.invalid, one.errors, one.timeouts))
+            rows.append((name, *counts, latency(one.latency.p50_s), latency(one.latency.p99_s)))
+    header = ("function", "calls/s", "calls", "invalid", "errors", "timeouts", "p50", "p99")
+    return columns(header, rows, width) if rows else ""
 
 
 def time_and_state(now: Statistics, width: int, wall: float) -> str:

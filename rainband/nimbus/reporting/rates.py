@@ -6,12 +6,26 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from rainband.metrics.histogram import added
-from rainband.metrics.summary import component_statistics, edge_statistics, latency_of, rate, share, task_statistics
+from rainband.metrics.summary import (
+    component_statistics,
+    edge_statistics,
+    function_statistics,
+    latency_of,
+    rate,
+    share,
+    task_statistics,
+)
 from rainband.nimbus.entries import TopologyEntry
 from rainband.nimbus.reporting.recent_reports import RecentReports
 from rainband.records.heartbeats import EdgeCount, TaskCount
 from rainband.records.placement import Slot
-from rainband.records.statistics import ComponentStatistics, EdgeStatistics, TaskStatistics, WorkerLoad
+from rainband.records.statistics import (
+    ComponentStatistics,
+    EdgeStatistics,
+    FunctionStatistics,
+    TaskStatistics,
+    WorkerLoad,
+)
 from rainband.topology.rules.delivery import delivery_of
 
 
@@ -104,9 +118,17 @@ class Rates:
                 added(count.latency for count in lately.get(name, ())),
                 added(count.delay for count in lately.get(name, ())),
                 delivery_of(plan, name) if name in plan.components else "",
+                self._functions(name, totals[name]),
             )
             for name in totals
         }
+
+    def _functions(self, component: str, totals: list[TaskCount]) -> dict[str, FunctionStatistics]:
+        plan = self.entry.plan.components.get(component)
+        if plan is None or not plan.serves:
+            return {}
+        lately = [(count, seconds) for count, _, seconds in self.lately.values() if count.component == component]
+        return {name: function_statistics(name, totals, lately) for name in plan.serves}
 
     def edges(self, totals: Iterable[EdgeCount]) -> tuple[EdgeStatistics, ...]:
         """Every subscription that has reported. `totals` are sums over all workers."""

@@ -186,7 +186,14 @@ export class TopologyPage {
           { name: ackTerms(now).pending, kind: "first", of: (point) => point.pending }, { name: "queued", kind: "waits", of: (point) => point.queued },
           ...(now.lag === null ? [] : [{ name: "source lag", kind: "second", of: (point) => point.lag }])] })),
       workerCharts(now, period),
-      this.sinks(now), this.components(now), timeAndState(now, inOrder(now), this.link), checkpoints(this.checkpoints, now.checkpoints?.copies), now.probe && probe(now.probe, now.labels), workers(now), this.trace.view(now, this.link));
+      this.functions(now), this.sinks(now), this.components(now), timeAndState(now, inOrder(now), this.link), checkpoints(this.checkpoints, now.checkpoints?.copies), now.probe && probe(now.probe, now.labels), workers(now), this.trace.view(now, this.link));
+  }
+
+  functions(now) {
+    const rows = inOrder(now).flatMap((name) => Object.entries(now.components[name].functions).map(([served, one]) => ({
+      key: served, cells: [served, h("a", { href: this.link(name), title: name }, labelOf(now.labels, name)), rate(one.calls_per_s), number(one.calls),
+        number(one.invalid), number(one.errors), number(one.timeouts), latency(one.latency.p50_s), latency(one.latency.p99_s)] })));
+    return table("Served functions", ["Function", "Component", ">Rate", ">Calls", ">Invalid", ">Errors", ">Timeouts", ">Latency p50", ">Latency p99"], rows);
   }
 
   sinks(now) {

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Mapping
 from pathlib import Path
 
 import msgspec
 
+from rainband.config.options import DRPC_SERVERS_VARIABLE, LOCAL_DRPC
 from rainband.errors import Refused, UsageError
 from rainband.host.directories import stacks_path
 from rainband.records.placement import Slot
@@ -44,6 +46,12 @@ class WorkerArguments(msgspec.Struct, frozen=True):
         except ValueError:
             fix = "Use `rainband supervisor`"
             raise UsageError("a supervisor starts the workers; do not start them by hand", fix) from None
+
+
+def read_drpc_servers(variables: Mapping[str, str]) -> tuple[str, ...]:
+    """Return `supervisor.drpc.servers`, which the supervisor passes on if it has been set."""
+    listed = variables.get(DRPC_SERVERS_VARIABLE)
+    return LOCAL_DRPC if listed is None else msgspec.json.decode(listed, type=tuple[str, ...])
 
 
 def stacks_file(arguments: WorkerArguments) -> int:
