@@ -38,10 +38,10 @@ zookeeper:
   # Set autopurge.purgeInterval=1 on its servers. Otherwise their transaction logs grow until the disk is full.
   url: ""
 
-# nimbus, supervisor, ui, pools and jobs also take config, image, serviceAccountName, env, volumes, volumeMounts,
+# nimbus, supervisor, ui, drpc, pools and jobs also take config, image, serviceAccountName, env, volumes, volumeMounts,
 # podAnnotations, podLabels, nodeSelector, tolerations, affinity, priorityClassName and podPatch.
 # podPatch is merged into the pod's template, so it has `metadata` and `spec`. Containers, volumes and variables are
-# merged by name. The main container is named nimbus, supervisor, ui or submit.
+# merged by name. The main container is named nimbus, supervisor, ui, drpc or submit.
 nimbus:
   # More than one need zookeeper.url.
   replicas: 1
@@ -95,7 +95,7 @@ ui:
   port: 6680
   # The page speaks plain HTTP. Outside a trusted network, keep ClusterIP and use the Ingress with TLS.
   service: {type: ClusterIP, annotations: {}}
-  # A Secret with the tokens.json of `rainband token create`. Empty: the chart makes two tokens once, and keeps them.
+  # A Secret with the tokens.json of `rainband token create`. Empty: the chart makes three tokens once, and keeps them.
   existingSecret: ""
   resources:
     requests: {cpu: 100m, memory: 256Mi}
@@ -118,6 +118,19 @@ ui:
     # The entry of the tokens' Secret that Prometheus sends. With existingSecret, add a token of the role read to it.
     tokenKey: read
 
+# The servers for the functions that jobs serve. Programs call them at the Service RELEASE-calls, with a token.
+# They listen on ui.host, and accept the tokens of the page.
+drpc:
+  enabled: true
+  replicas: 2
+  port: 3774
+  # Open calls per server. Further ones get 429.
+  maxWaiting: 1000
+  # The entry of the tokens' Secret that workers send. With ui.existingSecret, add a token of the role operate to it.
+  tokenKey: operate
+  resources:
+    requests: {cpu: 100m, memory: 128Mi}
+
 monitoring:
   # rainband's alert rules, as a PrometheusRule with the labels by which your Prometheus selects rules.
   alerts: {enabled: false, labels: {}}
@@ -134,5 +147,7 @@ networkPolicy:
   scrapers: []
   # They reach Nimbus, as a deployment pipeline does.
   clients: []
+  # They reach the DRPC servers, as the programs that call served functions do.
+  callers: []
   # Whole ingress rules for the supervisors' pods, for topologies that listen on a port.
   workerRules: []

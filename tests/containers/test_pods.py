@@ -107,6 +107,7 @@ class Pods:
 def test_counts_stay_exact_while_each_pod_is_replaced(engine, tmp_path):
     image = engine.run("docker-compose", "config", "--images").split()[0]
     values = {"supervisor": {"replicas": 2, "secrets": ["job"]}, "ui": {"proxy": {"image": image, **PROXY}}}
+    values["drpc"] = {"enabled": False}
     pods = Pods(engine, tmp_path, values)
     pods.set_secret("job", {"end": b"no"})
     for name in pods.specs:

@@ -20,6 +20,7 @@ VALUES = """
 image: {repository: localhost/rainband, pullPolicy: Never}
 config: {supervisor.worker.env: "SHOP_*"}
 ui: {enabled: false}
+drpc: {enabled: false}
 supervisor:
   replicas: 2
   slots: 3

@@ -28,6 +28,7 @@ class Release:
     def __init__(self, plane, node):
         self.plane, self.node = plane, node
         self.values = {f"{part}.port": free_port() for part in ("nimbus", "supervisor", "ui")}
+        self.values["drpc.enabled"] = "false"  # its replicas would share a port here
 
     def apply(self, values):
         """Install or upgrade, and wait until all pods are new and ready."""
@@ -272,6 +273,18 @@ def test_jobs_keep_their_text_and_do_not_restart_the_daemons(plane, tmp_path):
     assert list(objects["ConfigMap", "own-submit-a"]["data"].values()) == [text]
     (container,) = objects["Job", "own-submit-a"]["spec"]["template"]["spec"]["containers"]
     assert container["args"][-5:] == ["-c", "app.limit=20000000", "--", "a: b", "20000000"]
+
+
+def test_workers_get_two_drpc_servers_and_a_token(plane, tmp_path):
+    objects = render(plane, tmp_path, "ui: {enabled: false}")
+    assert objects["StatefulSet", "own-drpc"]["spec"]["replicas"] == 2
+    assert objects["Service", "own-calls"]["spec"]["selector"]["app.kubernetes.io/component"] == "drpc"
+    (supervisor,) = objects["StatefulSet", "own-supervisor"]["spec"]["template"]["spec"]["containers"]
+    variables = {variable["name"]: variable for variable in supervisor["env"]}
+    servers = variables["RAINBAND_SUPERVISOR_DRPC_SERVERS"]["value"].split(",")
+    assert [server.partition(".")[0] for server in servers] == ["own-drpc-0", "own-drpc-1"]
+    token = variables["RAINBAND_SECRET_DRPC_TOKEN"]["valueFrom"]["secretKeyRef"]
+    assert {token["key"], "call"} <= objects["Secret", token["name"]]["data"].keys()
 
 
 def test_a_job_is_scaled_with_one_number(plane, tmp_path):

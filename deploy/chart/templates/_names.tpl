@@ -24,6 +24,14 @@ labels:
 {{ .Values.ui.existingSecret | default (printf "%s-tokens" (include "rainband.name" .)) }}
 {{- end }}
 
+{{/* The address of each DRPC server, for the workers. */}}
+{{- define "rainband.drpcServers" -}}
+{{- $drpc := printf "%s-drpc" (include "rainband.name" .) -}}
+{{- $servers := list -}}
+{{- range until (int .Values.drpc.replicas) }}{{ $servers = append $servers (printf "%s-%d.%s.%s.svc:%d" $drpc . $drpc $.Release.Namespace (int $.Values.drpc.port)) }}{{ end -}}
+{{ join "," $servers }}
+{{- end }}
+
 {{/* The port at which people reach the page: that of the proxy, if there is one. */}}
 {{- define "rainband.frontPort" -}}
 {{ with .Values.ui.proxy }}{{ (first .ports).containerPort }}{{ else }}{{ .Values.ui.port }}{{ end }}

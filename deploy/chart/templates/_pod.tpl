@@ -1,7 +1,7 @@
 {{/*
 The pod of a daemon or a hook, with the user's patch. Takes a dict: the `root`, the name of the `component`, its
 `values`, and what is its `own`: `container` (fields), `name` (of that container), `settings`, `fromPod` (settings that
-are fields of the pod), `volumes`, `volumeMounts`, `stopSeconds`, `sidecar` (a second container) and `inheritedPatch`.
+are fields of the pod), `env`, `volumes`, `volumeMounts`, `stopSeconds`, `sidecar` (a second container) and `inheritedPatch`.
 */}}
 {{- define "rainband.pod" -}}
 {{- $pod := include "rainband.patchedPod" . | fromYaml -}}
@@ -75,6 +75,7 @@ spec:
         - name: RAINBAND_{{ upper $key | replace "." "_" }}
           value: {{ kindIs "string" $value | ternary $value (toJson $value) | quote }}
         {{- end }}
+        {{- with .own.env }}{{ toYaml . | nindent 8 }}{{ end }}
         {{- with .values.env }}{{ toYaml . | nindent 8 }}{{ end }}
       volumeMounts:
         - {name: state, mountPath: /var/lib/rainband}
@@ -95,7 +96,7 @@ spec:
     {{- with .values.volumes }}{{ toYaml . | nindent 4 }}{{ end }}
 {{- end }}
 
-{{/* Such pods with a volume each, their headless Service, and a budget that evicts one at a time. */}}
+{{/* Such pods, with a volume each if they have `storage`, their headless Service, and a budget that evicts one at a time. */}}
 {{- define "rainband.statefulSet" -}}
 {{- $component := list .root .component -}}
 apiVersion: v1
@@ -117,6 +118,7 @@ spec:
   selector:
     matchLabels: {{- include "rainband.selector" $component | nindent 6 }}
   template: {{- include "rainband.pod" . | nindent 4 }}
+  {{- if .values.storage }}
   volumeClaimTemplates:
     - metadata: {name: state}
       spec:
@@ -125,6 +127,7 @@ spec:
         storageClassName: {{ quote . }}
         {{- end }}
         resources: {requests: {storage: {{ .values.storage.size }}}}
+  {{- end }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

@@ -1,7 +1,7 @@
 {{- /* Renders nothing. A daemon would refuse these mistakes too, but only after its pod has restarted. */}}
 {{- $rules := .Files.Get "files/settings.json" | fromJson }}
 {{- $configs := dict "config" .Values.config }}
-{{- range $role := list "nimbus" "supervisor" "ui" }}{{ $_ := set $configs (print $role ".config") (get $.Values $role).config }}{{ end }}
+{{- range $role := list "nimbus" "supervisor" "ui" "drpc" }}{{ $_ := set $configs (print $role ".config") (get $.Values $role).config }}{{ end }}
 {{- range $group := list "pools" "jobs" }}
 {{- range $name, $values := get $.Values $group | default dict }}{{ with $values }}{{ $_ := set $configs (printf "%s.%s.config" $group $name) .config }}{{ end }}{{ end }}
 {{- end }}

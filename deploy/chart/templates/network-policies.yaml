@@ -13,6 +13,9 @@
 {{- $visitors := include "rainband.admit" (list $policy.visitors (include "rainband.frontPort" .)) }}
 {{- $_ := set $rules "ui" (print $visitors (include "rainband.admit" (list $policy.scrapers .Values.ui.port))) }}
 {{- end }}
+{{- if .Values.drpc.enabled }}
+{{- $_ := set $rules "drpc" (include "rainband.admit" (list $policy.callers .Values.drpc.port)) }}
+{{- end }}
 {{- $forWorkers := empty $policy.workerRules | ternary "" (toYaml $policy.workerRules) }}
 {{- $_ := set $rules "supervisor" $forWorkers }}
 {{- range $name, $_ := .Values.pools }}{{ $_ := set $rules (printf "supervisor-%s" $name) $forWorkers }}{{ end }}

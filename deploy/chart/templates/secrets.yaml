@@ -18,10 +18,10 @@ data: {{- $found.data | default (last .) | toYaml | nindent 2 }}
 {{ include "rainband.lastingSecret" (list . "key" (dict "cluster.key" (printf "secret %s\n" (randAlphaNum 40) | b64enc))) }}
 {{- end }}
 
-{{- if and .Values.ui.enabled (not .Values.ui.existingSecret) }}
+{{- if and (or .Values.ui.enabled .Values.drpc.enabled) (not .Values.ui.existingSecret) }}
 {{- $data := dict }}
 {{- $hashes := list }}
-{{- range $role := list "read" "operate" }}
+{{- range $role := list "read" "operate" "call" }}
 {{- $token := randAlphaNum 43 }}
 {{- $_ := set $data $role (b64enc $token) }}
 {{- $hashes = append $hashes (dict "name" $role "role" $role "sha256" (sha256sum $token)) }}

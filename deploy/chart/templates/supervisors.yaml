@@ -51,6 +51,11 @@ volumes:
 {{- range $component, $values := $pools }}
 {{- $own := include "rainband.supervisor" $values | fromYaml }}
 {{- $_ := set $own "inheritedPatch" $.Values.supervisor.podPatch }}
+{{- if $.Values.drpc.enabled }}
+{{- $_ := set $own.settings "supervisor.drpc.servers" (include "rainband.drpcServers" $) }}
+{{- $token := dict "name" (include "rainband.tokens" $) "key" $.Values.drpc.tokenKey "optional" true }}
+{{- $_ := set $own "env" (list (dict "name" "RAINBAND_SECRET_DRPC_TOKEN" "valueFrom" (dict "secretKeyRef" $token))) }}
+{{- end }}
 {{- /* Workers inherit only the variables that are named. */}}
 {{- $passed := mergeOverwrite (deepCopy $.Values.config) ($values.config | default dict) | dig "supervisor.worker.env" list | toStrings }}
 {{- range $values.env }}{{ $passed = append $passed .name }}{{ end }}

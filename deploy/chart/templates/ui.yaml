@@ -10,6 +10,11 @@ settings:
   ui.host: {{ quote .Values.ui.host }}
   ui.port: {{ .Values.ui.port }}
   ui.tokens.file: /etc/rainband/tokens/tokens.json
+{{ include "rainband.tokensVolume" . }}
+{{- end }}
+
+{{/* The volumes of a pod that checks tokens, and keeps no state. */}}
+{{- define "rainband.tokensVolume" -}}
 volumeMounts: [{name: tokens, mountPath: /etc/rainband/tokens, readOnly: true}]
 volumes:
   - {name: state, emptyDir: {}}
