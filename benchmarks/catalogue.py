@@ -12,6 +12,7 @@ from benchmarks.harness import Cluster, Wish
 from benchmarks.pauses import pauses
 from benchmarks.results import Result
 from benchmarks.separate_jobs import count_separately
+from benchmarks.served import served
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +43,7 @@ BENCHMARKS: dict[str, Benchmark] = {
     "skew": Benchmark(throughput.skew, seconds=5.0),
     "one-by-one": Benchmark(latency.one_by_one, seconds=5.0),
     "latency": Benchmark(latency.latency, seconds=5.0),
+    "served": Benchmark(served, seconds=8.0),
     "size": Benchmark(throughput.size, workers=2, seconds=5.0),
     "columns": Benchmark(throughput.columns, workers=2, seconds=5.0),
     "pending": Benchmark(throughput.pending, seconds=5.0),
