@@ -6,6 +6,7 @@ import re
 from contextlib import closing, contextmanager
 
 import pytest
+from servers import free_port
 from servers.brokers import Mosquitto, Nats, RabbitMq, Redis
 from servers.cassandra import Cassandra
 from servers.hdfs import MiniHdfs
@@ -17,7 +18,7 @@ from servers.postgres import LogicalPostgres
 from kit.connectors import serving, until
 from kit.pages import GUIDE, ROOT, Reader, blocks_of, needs_a_server
 from kit.search import InSearch, MockSearch
-from kit.server_pages import follow, statement_of
+from kit.server_pages import follow, statement_of, text_of
 from rainband import LocalCluster
 from rainband.connections.addresses import Address, Server
 from rainband.connections.nats import NATS, NatsConnection
@@ -37,6 +38,27 @@ def test_each_page_that_needs_a_server_has_a_test():
 def test_kafka(broker, tmp_path):
     broker.create_topic("orders", 1)
     follow("kafka", tmp_path, "localhost:9092", broker.servers)
+
+
+def test_decisions(broker, tmp_path):
+    for topic in "payments", "features":
+        broker.create_topic(f"guide-{topic}", 1)
+    address = f"127.0.0.1:{free_port()}"
+    text = text_of("../guide/decisions").replace("localhost:9092", broker.servers).replace("127.0.0.1:3774", address)
+    text = text.replace("$ rainband up", f"$ rainband up -c topology.drpc.servers={address}")
+    Reader(tmp_path).follow(re.sub(r'\("(payments|features)"', r'("guide-\1"', text))
+
+
+def test_the_example_has_equal_features_training_rows_and_decisions(broker, tmp_path):
+    import card_decisions
+
+    for topic in "payments", "features":
+        broker.create_topic(f"example-{topic}", 1)
+    payments = card_decisions.make_payments(500)
+    features, decisions = card_decisions.run_live(broker.servers, "example-", payments, asked=10)
+    assert len(features) == 500
+    assert features == card_decisions.run_training(tmp_path, payments)
+    assert decisions == {number: features[number] for number in range(490, 500)}
 
 
 def test_the_kafka_job_of_the_readme(broker, tmp_path):
