@@ -13,6 +13,7 @@ from sqlglot import exp
 from rainband.sql.database import connect, details, empty
 from rainband.sql.plan import SECOND, WEIGHED, Columns, Side, side_name
 from rainband.sql.planning.flink_functions import suggest_function
+from rainband.sql.planning.text_parameters import check_text_parameters, suggest_cast
 from rainband.sql.syntax import WINDOW_FORMS, Node, QueryRefused, at, function_name, quote, text, unique, unwrapped
 from rainband.sql.types import NO_VALUES, is_number
 
@@ -53,14 +54,16 @@ class Binder:
     def checked(self, query: Node) -> dict[str, str]:
         """The columns of a user's query. Raises QueryRefused, at the place that DuckDB objects to."""
         try:
-            return self.columns(text(query))
+            columns = self.columns(text(query))
         except duckdb.Error as error:
             problem, *advice = details(error)["exception_message"].strip().split("\n")
             problem = re.sub(r"^[A-Za-z ]+ Error: |#\d+(?=\()", "", problem).rstrip(".!")
             fix = advice[0].strip() if advice and not advice[0].endswith(":") else ""
             fix = next((better for said, better in FIXES.items() if re.search(said, problem)), fix)
-            fix = suggest_function(problem) or fix
+            fix = suggest_function(problem) or suggest_cast(query, self.binds) or fix
             raise QueryRefused(at(self._culprit(query), problem), fix.replace("Candidate bindings:", "Try")) from None
+        check_text_parameters(query, self.connection)
+        return columns
 
     def _culprit(self, query: Node) -> Node:
         """DuckDB gives a position in the text that it got. So it gets one with a numbered comment behind each name."""

@@ -1,7 +1,8 @@
 """Random queries, rows and histories, for one property: a query's result is DuckDB's, or the query is refused.
 
-A seed gives a `Case` (`cases`): a chain of `views` with random `expressions`, the `records` of its tables, and what
-happens to the job between batches. `playing` runs it on the virtual clock. To try more seeds, or to repeat one:
+A seed gives a `Case` (`cases`): a chain of `views` with random `expressions` and `parameters`, the `records` of its
+tables, and what happens to the job between batches. `playing` runs it on the virtual clock. To try more seeds, or to
+repeat one:
 
     PYTHONPATH=tests .venv/bin/python -m kit.random_sql 0 1000
 

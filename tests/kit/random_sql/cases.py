@@ -13,6 +13,7 @@ from random import Random
 import duckdb
 
 from kit.queries import append, open_duckdb
+from kit.random_sql.parameters import ViewsWithParameters, find_parameters
 from kit.random_sql.records import APPENDING, COLUMNS, DELAY_S, STATIC, UPDATING, Records
 from kit.random_sql.views import DistinctTotals, View, Views
 
@@ -93,12 +94,18 @@ def _declare_columns(view):
     return ", ".join(f"{name} {COLUMNS[name].sql_type}" for name in _used_columns(view))
 
 
-def make_case(seed):
+def make_case(seed, parameter_names=()):
+    """With `parameter_names`, the query has at least one of these parameters."""
     is_large = seed % LARGE_EVERY == LARGE_EVERY - 1
     has_repeats = seed % REPEATS_EVERY == 4
     dice = Random(seed)
     while True:
-        view = DistinctTotals(dice).draw() if has_repeats else Views(dice).draw()
+        if parameter_names:
+            view = ViewsWithParameters(dice, parameter_names).draw()
+            if not any(find_parameters(source.sql) for source in view.lineage()):
+                continue
+        else:
+            view = DistinctTotals(dice).draw() if has_repeats else Views(dice).draw()
         with suppress(UnfitCase, duckdb.Error):
             return Case(
                 seed=seed,
@@ -152,7 +159,7 @@ def _run_in_duckdb(view, rows_by_table):
         for source in view.lineage():
             if source.sql:
                 create = f"CREATE TEMP TABLE {source.name} AS FROM ({source.reference_sql}) LIMIT {rows_max}"
-                if database.execute(create).fetchall() == [(rows_max,)]:
+                if database.execute(create, find_parameters(create)).fetchall() == [(rows_max,)]:
                     raise UnfitCase
         return Counter(map(normalize, database.execute(f"FROM {view.name}").fetchall()))
 

@@ -14,6 +14,7 @@ import pytest
 
 from kit.queries import WRITTEN, Collect, append, cluster_to_kill_in, written
 from kit.random_sql.cases import normalize, tables_of
+from kit.random_sql.parameters import find_parameters
 from kit.random_sql.records import APPENDING, CLOSING_RECORD
 from rainband import UsageError
 from rainband.sql import Query
@@ -37,7 +38,7 @@ class Job:
         self.folder = folder
         for table in tables_of(case.view):
             (folder / f"{table}.jsonl").touch()
-        self.query = Query(case.script(folder))
+        self.query = Query(case.script(folder), parameters=find_parameters(case.query))
         self.running = None
 
     def begin(self, step_count):

@@ -1,7 +1,12 @@
 """A `$name` parameter is a constant wherever a script is given."""
 
 import json
+import math
+import re
 from dataclasses import dataclass
+from datetime import UTC, date, datetime, time, timedelta, timezone
+from decimal import Decimal
+from uuid import UUID
 
 import pytest
 
@@ -10,7 +15,11 @@ from rainband.cli.targets import load_target
 from rainband.editor.flow import Flow
 from rainband.editor.previews import Previewer
 from rainband.editor.records import PreviewOrder
+from rainband.sources import KafkaSpout
 from rainband.sql import Query
+from rainband.sql.database import connect
+from rainband.sql.parameters import parse_with_values
+from rainband.sql.syntax import text as text_of
 from rainband.streams import StreamBuilder
 from rainband.topology.secrets import Secrets
 
@@ -22,6 +31,8 @@ INSERT INTO bills FROM own;
 """
 WHO = "x' OR true; --\\"
 VALUES = {"from": "usage.jsonl", "stage": "test", "least": "2", "who": WHO}
+TOKYO = timezone(timedelta(hours=9))
+MARCH_2 = datetime(2026, 3, 2, tzinfo=UTC)
 ARGUMENTS = tuple(f"{name}={value}" for name, value in VALUES.items())
 
 
@@ -69,9 +80,130 @@ def test_a_value_is_never_a_name(text):
         Query(text, parameters={"x": "usage.jsonl"})
 
 
-def test_none_is_not_taken_for_text():
-    with pytest.raises(UsageError, match=r"the value of \$x is None"):
-        Query("SELECT $x", parameters={"x": None})
+@pytest.mark.parametrize("value", [{"a": 1}, [{"a": 1}], object(), 2**200, 1j])
+def test_a_value_without_a_type_is_refused(value):
+    with pytest.raises(UsageError, match=r"the value of \$x is"):
+        Query("SELECT $x", parameters={"x": value})
+
+
+def bind(text, value):
+    return text_of(parse_with_values(text, {"x": value})[0])
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        *(3, -(2**31), 2**63, 2**100, 1.19, -0.0, 1e-300, math.inf, Decimal("0.05"), Decimal("-1E+3"), True, None),
+        *(date(2026, 3, 2), datetime(2026, 3, 2, 9, 0, 0, 1), datetime(2026, 3, 2, tzinfo=TOKYO), time(9, 30)),
+        *(time(9, tzinfo=TOKYO), timedelta(hours=-1), UUID(int=7), b"\0'\\\xff", WHO, "1.10"),
+        *([1, 2.5], ["a, b", "NULL", None, "'", ""], [], [None], (date(2026, 3, 2),)),
+    ],
+    ids=repr,
+)
+def test_a_python_value_is_what_duckdb_makes_of_it(value):
+    text = "SELECT typeof($x), CAST($x AS TEXT)"
+    with connect() as database:
+        assert database.execute(bind(text, value)).fetchall() == database.execute(text, {"x": value}).fetchall()
+
+
+@pytest.mark.parametrize(
+    ("expression", "value"),
+    [
+        ("300 * $x", 1.19),
+        ("100::TINYINT + $x", 100),
+        ("5 -$x", -2),
+        ("[7, 8, 9][$x]", 2),
+        ("[7, 8, 9][$x + 1]", 1),
+        ("2 IN $x", [1, 2]),
+        ("DATE '2026-03-02' >= $x", datetime(2026, 3, 2, 9)),
+        ("TIMESTAMP '2026-03-02 05:00' > $x", datetime(2026, 3, 2, 9, tzinfo=TOKYO)),
+        ("INTERVAL ($x) DAY", 2),
+        ("coalesce($x, 4)", None),
+        ("n FROM range(9) AS t(n) LIMIT $x", 2),
+    ],
+)
+def test_an_expression_gives_the_result_of_duckdb(expression, value):
+    text = f"SELECT {expression}"
+    with connect() as database:
+        assert database.execute(bind(text, value)).fetchall() == database.execute(text, {"x": value}).fetchall()
+
+
+SALES = """CREATE TABLE sales (cents INT, price DECIMAL(9, 2), weight DOUBLE, code TEXT, day DATE, seen TIMESTAMP)
+WITH (connector = 'kafka', topic = 'sales', servers = 'unused.invalid:1');
+CREATE TABLE totals (cents INT) WITH (connector = 'file', path = 'totals');"""
+
+
+@pytest.mark.parametrize(
+    ("query", "value", "advice"),
+    [
+        ("SELECT 'é', cents * $x FROM sales", "1.19", "become 1 as the type INTEGER. Write $x::DECIMAL(18,2)"),
+        ("FROM sales WHERE cents = ($x)", "2.5", "$x::DECIMAL(18,1)"),
+        ("FROM sales WHERE cents IN (1, $x)", "2.5", "$x::DECIMAL(18,1)"),
+        ("FROM sales WHERE price >= $x", "0.125", "$x::DECIMAL(18,3)"),
+        ("FROM sales WHERE cents < $x", "3000000000", "$x::BIGINT"),
+        ("FROM sales WHERE cents < $x", "few", "'few', which is no valid INTEGER"),
+        ("FROM sales WHERE day >= $x", "2026-03-02 09:00", "$x::TIMESTAMP to keep"),
+        ("FROM sales WHERE seen >= $x", "2026-03-02T09:00:00+02:00", "$x::TIMESTAMPTZ"),
+        ("SELECT price * $x FROM sales", "1.19", "needs a cast here. Write $x::DECIMAL(18,2)"),
+        ("SELECT seen + INTERVAL $x DAY FROM sales", "1.5", "INTERVAL 1 DAY * $x::DOUBLE"),
+        ("FROM sales WHERE $x > '9'", "10", "$x::DOUBLE"),
+        ("FROM sales ORDER BY cents LIMIT $x", "2.5", "$x::BIGINT"),
+        ("CREATE VIEW v AS SELECT cents // $x AS c FROM sales; FROM v", "2.5", "$x::DECIMAL(18,1)"),
+        ("SELECT count(*) FILTER (cents > $x) FROM sales", "2.5", "$x::DECIMAL(18,1)"),
+        ("INSERT INTO totals SELECT $x FROM sales", "2.5", "$x::DECIMAL(18,1)"),
+        ("WITH p AS (SELECT $x AS x) SELECT cents FROM sales, p WHERE cents = x", "2.5", "$x::DECIMAL(18,1)"),
+        ("FROM sales WHERE cents = (SELECT $x)", "2.5", "$x::DECIMAL(18,1)"),
+    ],
+)
+def test_text_that_would_change_is_refused_with_its_cast(query, value, advice):
+    with pytest.raises(UsageError, match=re.escape(advice)):
+        Query(SALES + query, parameters={"x": value})
+
+
+@pytest.mark.parametrize(
+    ("query", "value"),
+    [
+        ("SELECT cents * $x FROM sales", "2"),
+        ("SELECT cents * $x FROM sales", "2.0"),
+        ("SELECT cents * $x::DECIMAL(18, 2), $x::INT FROM sales", "1.19"),
+        ("FROM sales WHERE price >= $x AND weight < $x AND code = $x", "1.10"),
+        ("FROM sales WHERE day >= $x AND seen >= $x", "2026-03-02"),
+        ("FROM sales WHERE seen >= $x", "2026-03-02T09:00:00Z"),
+        ("FROM sales WHERE $x = '' OR cents = $x", ""),
+        ("SELECT seen + INTERVAL $x SECOND FROM sales", "1.5"),
+        ("FROM sales ORDER BY cents LIMIT $x", "3"),
+        ("SELECT $x AS version, cents FROM sales WHERE code = cents", "1.5"),
+    ],
+)
+def test_text_that_keeps_its_value_needs_no_cast(query, value):
+    assert Query(SALES + query, parameters={"x": value}).columns
+
+
+def test_state_is_named_alike_for_text_and_for_a_number():
+    query = SALES + "SELECT cents // $x AS step, sum(cents * $x) AS total FROM sales GROUP BY 1"
+    assert Query(query, parameters={"x": 3}).explain() == Query(query, parameters={"x": "3"}).explain()
+
+
+@pytest.mark.parametrize(
+    ("option", "value"),
+    [
+        ("$x", "2026-03-02T00:00:00Z"),
+        ("$x", "2026-03-02"),
+        ("$x", date(2026, 3, 2)),
+        ("$x", datetime(2026, 3, 2, 9, tzinfo=TOKYO)),
+        ("$x::TIMESTAMP", "2026-03-02"),
+        ("TIMESTAMPTZ $x", "2026-03-02 01:00:00+01"),
+    ],
+)
+def test_kafka_starts_at_a_date(option, value):
+    text = SALES.replace("topic = 'sales'", f"topic = 'sales', start = {option}, \"end\" = '2026-03-03'") + "FROM sales"
+    spout = Query(text, parameters={"x": value})._script.tables["sales"].spout
+    assert (
+        spout._describe_source()
+        == KafkaSpout(
+            "sales", servers="unused.invalid:1", outputs=["cents"], start=MARCH_2, end=MARCH_2 + timedelta(days=1)
+        )._describe_source()
+    )
 
 
 def test_a_query_between_steps_takes_parameters():
