@@ -1,4 +1,4 @@
-"""A guessed column that is text although it mostly has numbers is compared only with a cast."""
+"""A guessed column that is text although it mostly has numbers or times is compared only with a cast."""
 
 import pytest
 
@@ -58,6 +58,27 @@ def test_the_refusal_names_the_cell_and_the_fix(tmp_path, file, query, cell):
 )
 def test_there_is_none_where_no_numbers_are_compared_as_text(tmp_path, file, query):
     assert problems_of(tmp_path, file, query) == []
+
+
+@pytest.mark.parametrize(
+    ("cells", "expression", "advice"),
+    [
+        ("9:00 18:00", "max(hour)", '"hour"::TIME'),
+        ("7:05:00 25:10:00", "min(hour)", '"hour"::INTERVAL'),
+        ("8:00 9:00", "hour >= '18:00'", '"hour"::TIME'),
+        ("09:00 18:00", "hour BETWEEN '8:00' AND '17:00'", '"hour"::TIME'),
+        ("09:00_AM 01:00_PM", "max(hour)", "strptime(\"hour\", '%I:%M %p')::TIME"),
+        ("9:00 18:00", "max(hour::TIME)", None),
+        ("9:00_AM 1:00_PM", "max(strptime(hour, '%I:%M %p')::TIME)", None),
+        ("9:00 18:00", "hour = '9:00'", None),
+        ("09:00 18:00", "max(hour) >= '12:00'", None),
+        ("2:1 0:3", "max(hour)", None),
+    ],
+)
+def test_times_of_day_are_not_compared_as_text(tmp_path, cells, expression, advice):
+    file = "sales.csv", "id,hour\n" + "".join(f"1,{cell.replace('_', ' ')}\n" for cell in cells.split())
+    problems = problems_of(tmp_path, file, f"SELECT {expression} AS found FROM sales")
+    assert [advice in problem for problem in problems] == [True] if advice else problems == []
 
 
 @pytest.mark.slow
