@@ -7,6 +7,7 @@ import json
 from collections.abc import Callable
 
 from rainband import UsageError
+from rainband.formats.avro_defaults import parse_reader_schema
 from rainband.formats.avro_schema import AvroSchema, fastavro
 from rainband.formats.kinds import Avro, Csv, Format, Json, Lines, Protobuf, Raw, uses_registry
 from rainband.formats.schemas import _text
@@ -52,12 +53,13 @@ def make_converter(format: Format, topic: str, schema_type: str, definition: str
     avro = fastavro()
     writer = avro.parse_schema(json.loads(definition))
     reader = AvroSchema(wanted).parsed
+    with_defaults = parse_reader_schema(json.loads(wanted))
 
     def convert(body: bytes) -> bytes:
         source = io.BytesIO(body)
         target = io.BytesIO()
         try:
-            avro.schemaless_writer(target, reader, avro.schemaless_reader(source, writer, reader))
+            avro.schemaless_writer(target, reader, avro.schemaless_reader(source, writer, with_defaults))
         except avro.read.SchemaResolutionError as error:
             problem = f"{topic} has an Avro schema that the format's schema cannot read: {error!s:.200}"
             raise UsageError(problem, "Pass a schema that is compatible with it") from None
