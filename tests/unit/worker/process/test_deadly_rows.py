@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -11,9 +12,9 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from rainband.errors import FailTuple
-from rainband.host.directories import forget_executing, was_unproven
-from rainband.worker.process.deadly_rows import CAREFUL_S, REFUSING_S, ExecutingRows, row_of
+from rainband.errors import FailTuple, FailWorker
+from rainband.host.directories import EXECUTING, forget_executing, was_unproven
+from rainband.worker.process.deadly_rows import CAREFUL_S, REFUSING_S, ExecutingRows, row_of, rows_in
 
 
 class Process:
@@ -195,3 +196,30 @@ def test_the_order_of_a_set_does_not_count():
     one, same = map(set, ([0, 8], [8, 0]))
     assert list(one) != list(same)
     assert row_of("bolt", tuple_of(one)) == row_of("bolt", tuple_of(same))
+
+
+STICKY = RuntimeError("CUDA error: device-side assert triggered")
+CUBLAS = RuntimeError("CUDA error: CUBLAS_STATUS_EXECUTION_FAILED when calling `cublasSgemm`")
+
+
+@pytest.mark.parametrize(
+    ("errors", "blamed"),
+    [
+        ([None, STICKY], 1),
+        ([FailWorker("the device is lost")], 0),
+        ([CUBLAS, CUBLAS, STICKY], 0),
+        ([CUBLAS, None, STICKY], 2),
+        ([ValueError("a bad row"), STICKY], 1),
+    ],
+)
+def test_the_row_that_has_broken_the_process_stays_recorded(process, tmp_path, errors, blamed):
+    def call(tup):
+        if error := errors[tup.values[0]]:
+            raise error
+
+    process.start()
+    execute = process.start().wrap_execute("bolt", 1, call)
+    for number in range(len(errors)):
+        with suppress(Exception):
+            execute(tuple_of(number))
+    assert rows_in(tmp_path / f"{EXECUTING}-1") == {row_of("bolt", tuple_of(blamed))}
