@@ -12,6 +12,7 @@ from kit.chaos import wait
 from kit.keys import LOCAL_KEYS
 from rainband.errors import ClusterUnavailable
 from rainband.messaging import outgoing, resolver, rpc
+from rainband.messaging.keys import Keys
 from rainband.messaging.network import ZmqNetwork
 from rainband.messaging.rpc import RpcClient, RpcServer
 from rainband.records.requests import Done, GetCluster
@@ -111,9 +112,10 @@ def test_a_first_lookup_may_outlast_the_timeout(dns, monkeypatch):
 def test_dead_names_take_few_threads_and_none_from_the_others(dns, monkeypatch):
     monkeypatch.setattr(resolver, "SLOW_S", 0.0)
     dead = [f"slow-{number}:9" for number in range(40)]
+    keys = Keys.generate()
     with (
-        closing(ZmqNetwork("127.0.0.1", 0, LOCAL_KEYS)) as sender,
-        closing(ZmqNetwork("127.0.0.1", 0, LOCAL_KEYS)) as receiver,
+        closing(ZmqNetwork("127.0.0.1", 0, keys)) as sender,
+        closing(ZmqNetwork("127.0.0.1", 0, keys)) as receiver,
     ):
 
         def send_to_dead_names(lookups):

@@ -1,4 +1,4 @@
-"""Frames over real TCP: exact under load, through cut and frozen connections, past strangers and garbage."""
+"""Frames over real sockets: exact under load, through cut and frozen connections, past strangers and garbage."""
 
 from __future__ import annotations
 
@@ -144,8 +144,9 @@ class Proxy:
 
 @pytest.fixture
 def proxied(made: list[Worker]) -> Iterator[tuple[Worker, Worker, list[Proxy]]]:
-    """Two workers that reach each other only through proxies."""
-    made += [Worker(11), Worker(22)]
+    """Two workers that reach each other only through proxies. With a local key, they would not use TCP."""
+    keys = Keys.generate()
+    made += [Worker(11, keys=keys), Worker(22, keys=keys)]
     proxies = [Proxy(worker.network.port) for worker in made]
     for worker, proxy in zip(made, proxies, strict=True):
         worker.be(f"127.0.0.1:{proxy.port}")
@@ -291,7 +292,11 @@ def test_links_with_a_local_key_refuse_other_keys(made: list[Worker]) -> None:
     here, there, stranger = made
     stranger.links.link(there.address).send(DATA, b"let me in")
     here.links.link(there.address).send(DATA, b"honest")
-    run_until(made, lambda: bool(there.got) and there.network.refused > 0)
+    with zmq.Context() as context, context.socket(zmq.PUSH) as over_tcp:
+        over_tcp.linger = 0
+        stranger.network.keys.introduce(over_tcp)
+        over_tcp.connect(f"tcp://{there.address}")
+        run_until(made, lambda: bool(there.got) and there.network.refused > 0)
     assert there.got == [(DATA, b"honest")]
 
 
