@@ -61,3 +61,15 @@ def test_sql_keeps_the_other_rows_and_still_finds_a_late_one(tmp_path):
     """
     completed = complete_topology(Query(script).topology(), raise_errors=False)
     assert sum(count for (count,) in completed.executed("result")) == 1990
+
+
+@pytest.mark.parametrize(("wrong", "batch_rows"), [(2, 50_000), (197, 99), (50, 30)])
+def test_sql_outvotes_a_wrong_date_in_a_small_batch(tmp_path, wrong, batch_rows):
+    write_sales(tmp_path / "sales.jsonl", range(400), {wrong})
+    script = f"""
+        CREATE TABLE sales (sold TIMESTAMPTZ, WATERMARK FOR sold AS sold)
+        WITH (connector = 'file', path = '{tmp_path}/sales.jsonl', batch_rows = {batch_rows});
+        SELECT count(*) AS n FROM TUMBLE(sales, sold, INTERVAL 1 MINUTE) GROUP BY window_start
+    """
+    completed = complete_topology(Query(script).topology(), burst=500, raise_errors=False)
+    assert sum(count for (count,) in completed.executed("result")) == 400
