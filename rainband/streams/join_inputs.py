@@ -47,7 +47,8 @@ class SideReader:
         self.stream = side.stream
         self.key_fields = interned(side.key_fields)
         self.reader = Reader(side.inlet)
-        self.has_tuples = side.inlet.of is Tuple and side.inlet.converter is None and side.inlet.model is None
+        is_changed = side.inlet.converter is not None or side.inlet.model is not None or side.inlet.has_other_fields
+        self.has_tuples = side.inlet.of is Tuple and not is_changed
         self.keyed_source: Source | None = None
 
     def read_key(self, tup: Tuple) -> Any:
