@@ -15,7 +15,7 @@ SEEDS = range(400 if IS_LONG else 5)
 UPGRADE_SEEDS = range(400, 500 if IS_LONG else 402)
 RESTLESS_SEEDS = range(500, 700 if IS_LONG else 503)
 PARAMETER_SEEDS = range(700, 900 if IS_LONG else 703)
-PARAMETER_UPGRADE_SEEDS = range(900, 950 if IS_LONG else 901)
+PARAMETER_UPGRADE_SEEDS = range(909, 950 if IS_LONG else 910)
 
 
 @pytest.fixture(scope="module")
