@@ -41,10 +41,9 @@ def _has_fixed_reader(spout: str, steps: Sequence[Step], subscribed: Collection[
         return True
     if any(isinstance(step, Read) and step.address == address and step.shape.like is None for step in steps):
         return True
+    addressed = {name for name, _ in [*subscribed, *[step.address for step in steps if isinstance(step, Read)]]}
+    if any(step.shape.like == address and step.label in addressed for step in steps if not isinstance(step, Read)):
+        return True
     writes = [step for step in steps if isinstance(step, Write) and not step.fields]
-    inputs = [(write, source) for write in writes for source in write.inputs if source.shape.like == address]
-    return any(not _gets_whole_records(write, source) for write, source in inputs)
-
-
-def _gets_whole_records(write: Write, source: Step) -> bool:
-    return write.takes_columns or (isinstance(write.bolt, Sink) and isinstance(source, Read))
+    fixed = [write for write in writes if write.is_keyed or not isinstance(write.bolt, Sink)]
+    return any(source.shape.like == address for write in fixed for source in write.inputs)

@@ -369,6 +369,6 @@ class ConcurrentProcessor(Processor):
                     emitter.reset_timeout(tup)
 
     def deliver(self, op: DelayedEmit, anchor: Tree | None) -> None:
-        lacks_time = op.out.timed and len(op.row) == op.out.width
+        lacks_time = op.out.timed and len(op.row) == op.out.width + op.out.source.has_remainder
         row = self.emitter.dated(op.row, op.out) if lacks_time else op.row
         self.emitter.deliver(op.out, row, op.targets, anchor)

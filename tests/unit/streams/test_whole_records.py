@@ -91,14 +91,29 @@ def test_both_sides_of_a_join_are_whole(make_spout):
     assert {pair.key: (pair.left.get("code"), pair.right.get("code")) for pair in pairs}[3] == (404, 404)
 
 
-@pytest.mark.parametrize("is_filtered", [False, True])
-def test_a_copy_has_all_fields(make_spout, tmp_path, is_filtered):
+async def is_wanted(line):
+    return True
+
+
+STEPS = {
+    "none": lambda lines: lines,
+    "filter": lambda lines: lines.filter(bool),
+    "blocking": lambda lines: lines.filter(bool, blocking=True),
+    "async": lambda lines: lines.filter(is_wanted),
+    "keyed": lambda lines: lines.key_by("id").first(),
+    "function": lambda lines: lines.map(lambda line: line),
+}
+
+
+@pytest.mark.parametrize("event_time", [None, "id"])
+@pytest.mark.parametrize("step", STEPS)
+def test_a_copy_has_all_fields(make_spout, tmp_path, step, event_time):
     builder = StreamBuilder("log")
-    lines = builder.source(make_spout())
-    (lines.filter(lambda line: line["id"] >= 0) if is_filtered else lines).write(FileSink(tmp_path / "out"), name="out")
+    STEPS[step](builder.source(make_spout(event_time=event_time))).write(FileSink(tmp_path / "out"), name="out")
     done = run(builder)
     assert read_lines(tmp_path / "out") == [SERVED, *LATER]
-    assert run_topology(builder.create_topology(), real=["*"]).written() == [SERVED, *LATER]
+    written = run_topology(builder.create_topology(), real=["*"]).written()
+    assert sorted(written, key=lambda row: row["id"]) == [SERVED, *LATER]
     assert (done.statistics.dead_letters, list(done.errors())) == (0, [])
 
 
