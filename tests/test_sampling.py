@@ -1,15 +1,18 @@
 """CI's sample of costly cases rotates, and spares the tests with real processes and stored data."""
 
+from pathlib import Path
 from typing import NamedTuple
 
 import pytest
 
+from kit.quick_sample import draw_fixed_sample
 from kit.sampling import draw_sample
 
 
 class Case(NamedTuple):
     nodeid: str
     marker: str
+    path: Path = Path()
 
     def get_closest_marker(self, name):
         return name == self.marker
@@ -41,3 +44,14 @@ def test_a_commit_repeats_its_sample_and_others_run_the_rest():
     samples = [draw_sample(cases, str(commit), is_repeat=False) for commit in range(40)]
     assert samples[0] == draw_sample(cases, "0", is_repeat=False)
     assert set().union(*samples) == set(cases)
+
+
+@pytest.mark.parametrize(
+    ("folder", "text", "count"),
+    [("unit", "with LocalCluster():", 3), ("unit", "assert plus(1, 2) == 3", 18), ("integration", "LocalCluster", 18)],
+)
+def test_outside_ci_only_the_quick_tests_with_an_engine_are_sampled(tmp_path, folder, text, count):
+    (path := tmp_path / "test_it.py").write_text(text)
+    cases = [case._replace(path=path) for case in list_cases(f"{folder}/test_it.py", "")]
+    assert len(draw_fixed_sample(cases)) == count
+    assert draw_fixed_sample(cases[::-1]) == draw_fixed_sample(cases)
