@@ -70,7 +70,7 @@ class ScriptJob:
     """It has no step of its own to edit or reset."""
 
     has_late_rows = True
-    first_tasks = 2
+    first_tasks = 1
     operations = tuple(name for name in OPERATIONS if name not in ("edit_key", "reset_step"))
     served = ()
     build_topology = staticmethod(scripts.build_topology)
@@ -112,7 +112,7 @@ JOBS = {
     "histories": Job(features.HISTORIES),
     "seeded": Job(features.SEEDS),
     "served": Job(features.SERVED),
-    "sql": Job(adopt(paced.SQL) | features.SQL),
+    "sql": Job(adopt(paced.SQL) | features.SQL, first_tasks=1),
     "script": ScriptJob(),
     "on-disk": Job(
         select(TIMED | features.STEPS, "ttl_sorted", "outer_join", "sessions_collect", "rolling", "failing"), ON_DISK
