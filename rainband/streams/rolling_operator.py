@@ -7,44 +7,21 @@ fires after all tuples of the same time. So each result fails alone, and a later
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from enum import Enum
 from math import isfinite
 from typing import Any, Final
 
 from rainband import Operator, Scope, Tuple, ValueRefused
-from rainband.errors.bad_values import BadValue, bad_value
+from rainband.errors.bad_values import BadValue
 from rainband.state.record_editor import RecordEditor
-from rainband.state.values import is_scalar
 from rainband.streams.elements import record_of
 from rainband.streams.getters import Getter
 from rainband.streams.links import Chain
 from rainband.streams.merges import larger, smaller
+from rainband.streams.operands import as_operand
 from rainband.windows.features import list_operands
 from rainband.windows.rolling import Rolling
 
 MICROSECONDS: Final = 1e6
-
-
-def as_operand(value: Any) -> Any:
-    """Only plain values are kept, so that none changes later, or depends on a class."""
-    if is_scalar(value):
-        if type(value) is not str and type(value) is not float and type(value) is not int:
-            check_hashable(value)
-        return value
-    if isinstance(value, Enum):
-        return as_operand(value.value)
-    if isinstance(value, tuple):
-        return tuple([as_operand(item) for item in value])
-    if type(value).__module__ == "numpy" and value.shape == ():
-        return as_operand(value.item())
-    raise bad_value(TypeError(f"rolling() cannot keep {value!r:.60}: convert it to a number, a text or a tuple"))
-
-
-def check_hashable(value: object) -> None:
-    try:
-        hash(value)
-    except TypeError as error:  # a signalling NaN
-        raise bad_value(error) from None
 
 
 def copy_fields(element: Any) -> dict[str, Any]:
@@ -80,7 +57,9 @@ class RollingOperator(Operator):
     def make_row(self, element: Any, time: int) -> tuple[Any, ...]:
         row: list[Any] = [time]
         for getter in self.getters:
-            row.append(as_operand(getter.get(element)))
+            value = getter.get(element)
+            is_plain = type(value) is float or type(value) is str or type(value) is int
+            row.append(value if is_plain else as_operand(value))
         return tuple(row)
 
     def count(self, element: Any, at: float) -> bool:
