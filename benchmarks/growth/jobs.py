@@ -90,6 +90,11 @@ def summarize_sliding(feed: Backlog) -> Stream[Any]:
     return feed.keyed(keys=1).window(Sliding(4, 1), 0).agg({"rows": "count", "low": ("number", "min")})
 
 
+def roll_over_half(feed: Backlog) -> Stream[Any]:
+    aggregates = {"rows": "count", "low": ("number", "min"), "numbers": ("number", "distinct")}
+    return feed.keyed(keys=1).rolling({feed.size // 2: aggregates}, lateness_s=0)
+
+
 def in_threes(number: int) -> int:
     return number // 3 * 600 + number % 3
 
@@ -105,6 +110,7 @@ async def add_later(total: int, row: Row) -> tuple[int, int]:
 ODD_AFTER_EVEN = Pattern("even", lambda row: row.number % 2 == 0).then("odd", lambda row: row.number % 2 == 1)
 SQL_WINDOW = "SELECT id, count(*) FROM {}(a, moment, INTERVAL 9 DAY) GROUP BY id, window_end"
 SQL_JOIN = "SELECT a.number FROM a JOIN b ON a.id = b.id"
+SQL_RANGE = "SELECT sum(number) OVER (PARTITION BY id ORDER BY moment RANGE INTERVAL 9 DAY PRECEDING) FROM a"
 SQL_TOP = "SELECT id, number FROM a QUALIFY row_number() OVER (PARTITION BY id ORDER BY number DESC) <= 3"
 
 JOBS = {
@@ -127,6 +133,9 @@ JOBS = {
     "early-results-busy": Job(window(Tumbling(1), lateness_s=LONG_S, early_s=0.1, keys=1), results=None),
     "sliding-busy": Job(window(Sliding(4, 1), "collect", LONG_S, keys=1), results=lambda size: size + 3),
     "sliding-agg-busy": Job(summarize_sliding, results=lambda size: size + 3),
+    "rolling": Job(lambda feed: feed.keyed().rolling({LONG_S: {"total": ("number", "sum")}}, lateness_s=0)),
+    "rolling-busy": Job(roll_over_half),
+    "agg-distinct-busy": Job(lambda feed: feed.keyed(keys=1).agg({"numbers": ("number", "distinct")})),
     "sessions": Job(window(Sessions(LONG_S))),
     "sessions-busy": Job(window(Sessions(60), "collect", LONG_S, keys=1, second=in_threes), lambda size: size // 3 + 1),
     "last-busy": Job(lambda feed: feed.keyed(keys=1).window(Last(feed.size // 10)).count(), results=lambda _: 10),
@@ -140,6 +149,7 @@ JOBS = {
     "sql-group-by": Job(sql("SELECT id, max(number) FROM a GROUP BY id")),
     "sql-top": Job(sql(SQL_TOP)),
     "sql-over-busy": Job(sql("SELECT sum(number) OVER (PARTITION BY id ORDER BY moment) FROM a", keys=1)),
+    "sql-range-busy": Job(sql(SQL_RANGE, keys=1)),
 }
 for name in ("state", "sessions", "interval-join-busy", "sql-group-by"):
     JOBS[f"trickle-{name}"] = JOBS[name]._replace(feed=Trickle)

@@ -11,7 +11,7 @@ from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from enum import Enum
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 from uuid import UUID
 
 import pydantic
@@ -123,8 +123,38 @@ KEY_COUNTS = (10, 1000, 10_000, 100_000, "100000/skewed")
 MANY_KEYS = [f"{state}/{keys}" for state in ("int", "dataclass") for keys in KEY_COUNTS]
 
 
+class Ranges(NamedTuple):
+    """A job that gives each row these `aggregates` of its key's last `rows`."""
+
+    keys: int
+    rows: int
+    aggregates: dict[str, Any]
+
+    @property
+    def range_s(self) -> float:
+        return self.keys * self.rows / ROWS_PER_S
+
+
+COUNT_AND_SUM = {"n": "count", "sum": ("value", "sum")}
+SIX_FEATURES = COUNT_AND_SUM | {name: ("value", name) for name in ("mean", "min", "max", "distinct")}
+# Each time is a new distinct value, and stays a candidate for the minimum.
+LARGEST_STATE = COUNT_AND_SUM | {name: ("at", name) for name in ("min", "distinct")}
+ROLLING = {
+    "rolling": Ranges(1000, 30, SIX_FEATURES),
+    "rolling-sum-30": Ranges(KEYS, 30, COUNT_AND_SUM),
+    "rolling-sum-1000": Ranges(KEYS, 1000, COUNT_AND_SUM),
+    "rolling-hot-1000": Ranges(1, 1000, LARGEST_STATE),
+    "rolling-hot-400000": Ranges(1, 400_000, LARGEST_STATE),
+}
+
+
 def count_keys(job: str) -> int:
     return int(job.split("/")[1]) if job in MANY_KEYS else KEYS
+
+
+def count_first_rows(job: str) -> int:
+    """Return the number of rows after which the state has its full size."""
+    return ROLLING[job].keys * ROLLING[job].rows if job in ROLLING else count_keys(job)
 
 
 def draw_keys(job: str) -> list[str]:
@@ -138,5 +168,8 @@ def keys_and_values(job: str) -> tuple[list[Any], list[Any]]:
     """The rows of a job go round both lists."""
     if job in MANY_KEYS:
         return draw_keys(job), list(range(VALUES))
+    if job in ROLLING:
+        amounts = random.Random(1).choices(range(100, 50_000), k=VALUES)
+        return [user(n) for n in range(ROLLING[job].keys)], [cents / 100 for cents in amounts]
     count, key, value = SHUFFLES.get(job, (KEYS, user, int))
     return [key(n) for n in range(count)], [value(n) for n in range(VALUES)]

@@ -6,9 +6,9 @@ from itertools import count
 from pathlib import Path
 from typing import Any
 
-from jobs import STATES, Meter
+from jobs import ROLLING, STATES, Meter
 from quixstreams import Application, State
-from quixstreams.dataframe.windows import Collect, Mean, Sum
+from quixstreams.dataframe.windows import Collect, Count, Mean, Sum
 from quixstreams.state.rocksdb import RocksDBOptions
 
 job, folder, seconds, servers = sys.argv[1:]
@@ -41,6 +41,8 @@ elif job == "sliding":
     rows.hopping_window(3_600_000, 10_000, grace_ms=1000).agg(value=Sum("value")).final()
 elif job == "sliding-rows":
     rows.hopping_window(600_000, 10_000, grace_ms=1000).agg(value=Collect()).final()
+elif job in ROLLING:
+    rows.sliding_window(round(1000 * ROLLING[job].range_s), grace_ms=1000).agg(n=Count(), sum=Sum("value")).current()
 elif job.startswith("last-"):
     rows.sliding_count_window(100).agg(value=Collect() if job == "last-rows" else Mean("value")).final()
 else:

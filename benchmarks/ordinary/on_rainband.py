@@ -3,7 +3,7 @@
 import operator
 from typing import Any
 
-from jobs import ROWS_PER_S, SHUFFLES, STATES, VALUES, Meter, count_keys, keys_and_values
+from jobs import ROLLING, ROWS_PER_S, SHUFFLES, STATES, VALUES, Meter, count_first_rows, keys_and_values
 
 from rainband import (
     InPlaceState,
@@ -120,8 +120,11 @@ def bolt_of(job: str) -> StatefulBolt:
 def topology(job: str, folder: str, seconds: float) -> Topology:
     workers = 2 if job in SHUFFLES else 1
     builder = StreamBuilder("ordinary", {"topology.workers": workers})
-    builder.set_spout("rows", Rows(job, Meter(folder, seconds, count_keys(job))), parallelism=workers)
-    if job in STREAMS:
+    builder.set_spout("rows", Rows(job, Meter(folder, seconds, count_first_rows(job))), parallelism=workers)
+    if job in ROLLING:
+        ranges = {ROLLING[job].range_s: ROLLING[job].aggregates}
+        builder.stream("rows").key_by("key").rolling(ranges, lateness_s=1).filter(lambda result: False).print()
+    elif job in STREAMS:
         STREAMS[job](builder.stream("rows").key_by("key")).filter(lambda result: False).print()
     else:
         builder.set_bolt("step", bolt_of(job), parallelism=workers).fields_grouping("rows", ["key"])
