@@ -16,6 +16,7 @@ from rainband.sql.running.failures import Failed
 from rainband.sql.running.hold import Piece
 from rainband.sql.running.sessions import CLOSED
 from rainband.sql.running.tables import Arrow, from_bytes
+from rainband.windows.rolling import list_stored_rows
 
 COPIES = "__copies"
 RENAMED = {COPIES: "__copies_in_result"}  # the step `keys` has a column of that name
@@ -50,6 +51,8 @@ class QueryRows:
         elif table == "failed":
             for entry in value:
                 self.add_table("failed", from_bytes(Failed(*entry).data))
+        elif table in ("_heads", "_overflow"):
+            self._add_ranges(*list_stored_rows(record, value, is_head=table == "_heads"))
         elif table == "standing":
             self._rows.count("standing", [(row, 1) for row in value.values()])
 
@@ -93,6 +96,10 @@ class QueryRows:
             {"group": _parse_group(group), "start": _to_time(start), "end": _to_time(end)} for start, end in spans
         ]
         self._rows.count("sessions", [(session, 1) for session in sessions])
+
+    def _add_ranges(self, key: Any, rows: Iterable[tuple[Any, ...]]) -> None:
+        found = [{"group": list(key), "time": _to_time(time), "values": values} for time, *values in rows]
+        self._rows.count("ranges", [(row, 1) for row in found])
 
     def _add_totals(self, totals: dict[Any, Any]) -> None:
         rows = [{"group": _parse_group(group), "totals": list(total)} for group, total in totals.items()]

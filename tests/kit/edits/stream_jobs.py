@@ -175,6 +175,15 @@ OF_AGG = [
 add_job("agg", f'a.key_by("user").{AGG}', *OF_AGG, keys=KEYED)
 
 add_job(
+    "rolling",
+    'a.key_by("user").rolling({60: {"recent": "count", "total": ("cents", "sum")}}, lateness_s=10, name="step")'
+    '.map(lambda row: dict(n=row["n"], recent=row["recent"], total=row["total"]))',
+    FIELD,
+    Edit("range-up", ANY, "{60:", "{120:", one_way=True),
+    Edit("add-aggregate", KEEP, '"recent": "count"', '"recent": "count", "high": ("cents", "max")'),
+)
+
+add_job(
     "two-totals",
     'a.key_by("user").sum("cents").write(out("out"), name="out")\n'
     'a.key_by("user").count().write(out("counts"), name="counts")',
