@@ -10,6 +10,8 @@ from datetime import timedelta
 from math import isfinite
 from typing import Any, TypeAlias, overload
 
+from rainband.hints import read_annotations
+
 Seconds: TypeAlias = float | timedelta
 """A duration: a number of seconds, or a timedelta."""
 DOUBLINGS_MAX = 60  # beyond any limit, and far from an overflow
@@ -69,7 +71,7 @@ def timedeltas_in_seconds(component: object) -> dict[str, Any]:
     Only those that rainband's own classes declare count. The user's attributes keep their type.
     """
     own_classes = [kind for kind in type(component).__mro__ if kind.__module__.startswith("rainband.")]
-    names = [name for kind in own_classes for name in inspect.get_annotations(kind) if name.endswith("_s")]
+    names = [name for kind in own_classes for name in read_annotations(kind) if name.endswith("_s")]
     names = [name for name in names if name not in getattr(component, "_keeps_timedeltas", ())]
     given: dict[str, Any] = {name: inspect.getattr_static(component, name, None) for name in names}
     return {name: seconds for name, value in given.items() if (seconds := in_seconds(value)) is not value}

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import inspect
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import closing, suppress
@@ -30,6 +29,7 @@ from rainband.editor.showing import shown
 from rainband.editor.spelling import MISSING
 from rainband.errors import RainbandError, UsageError, describe_error
 from rainband.errors.passwords import without_passwords
+from rainband.hints import read_signature
 from rainband.sql.database import connect
 from rainband.sql.parameters import MissingArgument
 from rainband.sql.planning.relations import Relation
@@ -288,7 +288,7 @@ class Trial:
         field = error.field if isinstance(error, InForm) else ""
         for function in called[-1:]:
             field = "arguments"
-            message = f"the arguments do not match the function {function.name}{inspect.signature(function.call)}"
+            message = f"the arguments do not match the function {function.name}{read_signature(function.call)}"
             fix = "Choose one column for each of its parameters, or change the function"
         is_append_only = isinstance(error, AppendOnlySink)
         sink = usable_connector(statement.step.connector) if statement.step and is_append_only else None

@@ -12,7 +12,7 @@ import pyarrow as arrow
 from rainband.formats.arrow_columns import CHOICES, DECIMALS, array_of
 from rainband.formats.fields import Fields, without_none
 from rainband.formats.plain import plain_type
-from rainband.models import family_of
+from rainband.models import FROZEN_DICTS, family_of
 
 SAMPLE_VALUES = 100
 
@@ -49,11 +49,11 @@ def _stated(annotation: Any, zone: str | None, outer: tuple[type, ...]) -> Any:
         return arrow.timestamp("us", zone) if own is datetime else CHOICES[own][0]
     parts = [_stated(each, zone, outer) for each in get_args(annotation) if each is not ...]
     if own is dict or origin is Mapping:
-        is_map = origin in (dict, Mapping) and parts and None not in parts
+        is_map = origin in (dict, Mapping, *FROZEN_DICTS) and parts and None not in parts
         return arrow.map_(*parts) if is_map else arrow.string()
     if own is list:
         return arrow.list_(parts[0]) if len(set(parts)) == 1 and None not in parts else None
-    if not isinstance(annotation, type) or not family_of(annotation) or annotation in outer:
+    if not family_of(annotation) or annotation in outer:
         return None
     fields = {name: _stated(each, zone, (*outer, annotation)) for name, each in Fields(of=annotation).types.items()}
     return arrow.struct(fields) if fields and None not in fields.values() else None

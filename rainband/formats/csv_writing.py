@@ -15,6 +15,7 @@ from rainband.formats.json_writing import json_column, text_of
 from rainband.formats.kinds import Csv
 from rainband.formats.plain import Columns, plain
 from rainband.messaging.columns import types_of
+from rainband.topology.event_times import parse_time
 
 FORMULA = re.compile(r"(?!-\d+([.,]\d+)?\Z)(\s*[-=+@]|[\t\r])")  # a negative number is none
 # With every usual delimiter, because readers guess which one a file has.
@@ -69,7 +70,7 @@ class CsvWriter:
             return f'"{number}"' if self.delimiter in number else number
         if type(value) is datetime and (pattern := self.format.time_format):
             text = value.strftime(pattern)
-            if datetime.strptime(text, pattern) != value:
+            if parse_time(text, pattern) != value:
                 raise ValueError(f"time_format {pattern!r} would drop part of {value}")
             return self._text(text)
         return self._text(text_of(value))

@@ -26,7 +26,7 @@ def find_in_type(kind: Any, is_raw: bool, seen: dict[Any, Any]) -> Places:
         return find_in_type(arguments[0], is_raw or has_early_validator(arguments), seen)
     if origin in (Union, UnionType):
         return [place for option in arguments for place in find_in_type(option, is_raw or float in arguments, seen)]
-    if isinstance(kind, type) and family_of(kind):
+    if family_of(kind):
         if (kind, is_raw) not in seen:
             parts = seen[kind, is_raw] = {}  # the model may contain itself
             with suppress(UsageError):

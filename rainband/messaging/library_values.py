@@ -8,11 +8,14 @@ from __future__ import annotations
 
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Callable
+from contextlib import suppress
 from datetime import datetime
 from importlib import import_module
 from typing import Any, NamedTuple
 
 from rainband.messaging.json_text import JsonText
+from rainband.messaging.value_types import find_named
+from rainband.models import SENTINELS
 
 
 class Adapter(NamedTuple):
@@ -161,6 +164,21 @@ def _defaultdict_parts(value: Any) -> list[Any]:
     raise TypeError("its default_factory is not a built-in type; write dict(value)")
 
 
+def _sentinel_parts(value: Any) -> list[Any]:
+    name = f"{value.__module__}:{value.__name__}"
+    with suppress(LookupError):
+        if _find_sentinel(name) is value:
+            return [name]
+    raise TypeError(f"it is not the variable {name}; define it at the top of a module, under its own name")
+
+
+def _find_sentinel(name: str) -> object:
+    found = find_named(name)
+    if not isinstance(found, SENTINELS):
+        raise LookupError(f"there is no sentinel '{name[:80]}'")
+    return found
+
+
 def _from_text(name: str, text: Callable[[Any], object] = str) -> Adapter:
     return Adapter(lambda value: [text(value)], lambda library, part: getattr(library, name)(part))
 
@@ -179,6 +197,8 @@ ADAPTERS: dict[str, Adapter] = {
     "collections.OrderedDict": Adapter(lambda items: [dict(items)], lambda _, items: OrderedDict(items)),
     "collections.defaultdict": Adapter(_defaultdict_parts, lambda _, name, items: defaultdict(FACTORIES[name], items)),
     "collections.deque": Adapter(lambda items: [list(items), items.maxlen], lambda _, *parts: deque(*parts)),
+    "builtins.frozendict": Adapter(lambda items: [dict(items)], lambda builtins, items: builtins.frozendict(items)),
+    "builtins.sentinel": Adapter(_sentinel_parts, lambda _, name: _find_sentinel(name)),
     "pyarrow.Table": Adapter(_arrow_parts, _arrow_table, always_travels=True),
     "pyarrow.RecordBatch": Adapter(_arrow_parts, _arrow_batch, always_travels=True),
     "polars.DataFrame": Adapter(_polars_parts, lambda polars, data: polars.read_ipc_stream(data)),

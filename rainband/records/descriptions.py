@@ -9,6 +9,7 @@ from functools import cache
 from importlib import import_module
 from itertools import pairwise
 
+from rainband.hints import read_annotations
 from rainband.records.heartbeats import TASK_MEASURES
 from rainband.records.history import ComponentPoint
 from rainband.records.statistics import ComponentStatistics, TaskStatistics
@@ -18,7 +19,7 @@ def describe_fields(record: type) -> dict[str, str]:
     """Return the description of each field that has one: its docstring, or else that of the statistic it shows."""
     descriptions = {}
     if record in (TaskStatistics, ComponentStatistics, ComponentPoint):
-        for name in TASK_MEASURES.keys() & inspect.get_annotations(record).keys():
+        for name in TASK_MEASURES.keys() & read_annotations(record).keys():
             measure = TASK_MEASURES[name]
             if record is TaskStatistics and measure.task_description:
                 descriptions[name] = f"{measure.task_description}."

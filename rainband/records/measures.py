@@ -9,9 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import KW_ONLY, dataclass
-from typing import Any, get_type_hints
+from typing import Any
 
 from rainband.errors.passwords import without_passwords
+from rainband.hints import read_field_types
+from rainband.models import field_names
 
 
 @dataclass(frozen=True)
@@ -118,9 +120,8 @@ def unite(groups: Sequence[Sequence[str]]) -> tuple[str, ...]:
 def collect_measures(record: type) -> dict[str, Measure]:
     """Return the kind of each field of a record. Raises TypeError if a field has none."""
     measures = {}
-    annotations = get_type_hints(record, include_extras=True)
-    for name in record.__struct_fields__:  # type: ignore[attr-defined]
-        kinds = [note for note in getattr(annotations[name], "__metadata__", ()) if isinstance(note, Measure)]
+    for name, annotation in read_field_types(record, field_names(record)).items():
+        kinds = [note for note in getattr(annotation, "__metadata__", ()) if isinstance(note, Measure)]
         if len(kinds) != 1:
             raise TypeError(
                 f"{record.__name__}.{name} needs one kind from rainband.records.measures, "

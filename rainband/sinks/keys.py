@@ -10,6 +10,7 @@ from decimal import Decimal
 from typing import Any
 
 from rainband.formats import text_of
+from rainband.models import FROZEN_DICTS
 
 CONTAINERS = (list, tuple, dict, set, frozenset)
 WHOLE_DIGITS_MAX = 400  # more than any float has. An int of 1e999999999 would fill the memory
@@ -22,6 +23,8 @@ def field_names(given: Sequence[str]) -> tuple[str, ...]:
 
 def key_text(value: object) -> str:
     """A key of one value. Python shortens arrays and tables when it prints them, so those are JSON."""
+    if isinstance(value, FROZEN_DICTS):
+        return str({name: value[name] for name in sorted(value, key=str)})
     return text_of(value) if getattr(value, "shape", None) else str(value)
 
 
@@ -39,7 +42,7 @@ def _supported(value: Any) -> Any:
 
 def _with_text(value: Any) -> Any:
     """Replace keys and numbers that JSON does not support."""
-    if isinstance(value, dict):
+    if isinstance(value, dict) or type(value) in FROZEN_DICTS:
         return {key if isinstance(key, (str, int, type(None))) else str(key): _with_text(value[key]) for key in value}
     if isinstance(value, (list, tuple)):
         return [_with_text(item) for item in value]
@@ -51,6 +54,8 @@ def normalize_key(value: Any) -> Any:
     if isinstance(value, dict):
         names = sorted(value, key=str)
         return {normalize_key(name): normalize_key(value[name]) for name in names}
+    if isinstance(value, FROZEN_DICTS):
+        return type(value)(normalize_key(dict(value)))
     if isinstance(value, CONTAINERS):
         if set(map(type, value)) <= {str, int}:
             return value

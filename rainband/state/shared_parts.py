@@ -9,6 +9,7 @@ from __future__ import annotations
 import sys
 from typing import Any, Final
 
+from rainband.models import FROZEN_DICTS
 from rainband.state.forms import COUNTER, DEFAULT_DICT, DEQUE, ORDERED_DICT, form_of
 from rainband.state.hash_tables import is_flat, is_flat_row
 from rainband.state.values import SCALAR_TYPES, is_scalar
@@ -73,7 +74,7 @@ def add_children(value: Any, pending: list[object]) -> bool:
     if form.shape == DEQUE:
         pending.extend(value)
         return True
-    if form.shape in (COUNTER, DEFAULT_DICT, ORDERED_DICT):
+    if form.shape in (COUNTER, DEFAULT_DICT, ORDERED_DICT) or kind in FROZEN_DICTS:
         pending.extend(value.values())
         return True
     if not form.is_plain_model or (form.is_frozen and is_flat(form.attributes(value), SCALAR_TYPES)):

@@ -128,6 +128,21 @@ def test_an_export_that_changed_during_a_stop_is_refused_after_each_start(cluste
         assert (len(kept(running)), is_refused(running)) == (100, True)
 
 
+@pytest.mark.parametrize("rewrite", [truncate, remove, replace, keep_backup])
+@pytest.mark.parametrize(("rereads", "numbers"), [(False, [1, 2]), (True, [1, 2, 3])])
+def test_any_replaced_file_that_is_not_followed_needs_rereads(cluster, log, tmp_path, rewrite, rereads, numbers):
+    append(log, 1, 2)
+    topology = keeping(FileSpout(f"{log}*", rereads=rereads))
+    running = cluster.submit(topology)
+    cluster.advance(1)
+    running.kill(wait_s=0, savepoint=tmp_path / "saved")
+    rewrite(log, lambda: None, [3])
+    running = cluster.submit(topology, start_from=tmp_path / "saved")
+    cluster.advance(2)
+    assert (numbers_in(running), is_refused(running)) == (numbers, not rereads)
+    assert not any("is lost" in record.error for record in running.errors())
+
+
 def repeats(old, new):
     sample = b""
     for start in range(0, len(old), 30):
