@@ -11,11 +11,11 @@ from collections import deque
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
 from types import NoneType
-from typing import Any, Union, get_args, get_origin, get_type_hints
+from typing import Any, Union, get_args, get_origin
 
 import msgspec
 
-from rainband.hints import expand_aliases
+from rainband.hints import read_field_types, remove_notes
 from rainband.models import NAMED_TUPLE, PYDANTIC, TYPED_DICT, family_of, field_names, set_fields, values_by_field
 
 JSON_SCALARS = (str, int, float, bool, NoneType)
@@ -93,10 +93,10 @@ def _patch_dict(stored: dict[Any, Any], patch: dict[str, object], declared: Any)
 def _read_field_types(kind: Any) -> dict[str, Any]:
     """Return the declared types of a model's fields, or none if they cannot be evaluated."""
     try:
-        hints = get_type_hints(kind, include_extras=family_of(kind) != TYPED_DICT)
+        hints = read_field_types(kind, field_names(kind))
     except Exception:  # users' annotations may raise anything
         return {}
-    return {name: expand_aliases(hint) for name, hint in hints.items()}
+    return {name: remove_notes(hint) for name, hint in hints.items()} if family_of(kind) == TYPED_DICT else hints
 
 
 def _allows_none(kind: Any) -> bool:
