@@ -171,6 +171,7 @@ def test_a_nested_generic_model_keeps_every_digit(tmp_path):
     assert columns_of(Crate) == columns_of(make_dataclass("Crate", [("box", MoneyBox)]))
 
 
+@pytest.mark.slow
 def test_a_query_reads_a_stream_of_a_generic_model():
     def twice(number: Maybe[Annotated[int, "cents"]]) -> Same[int]:
         return 2 * number

@@ -132,7 +132,7 @@ def test_an_export_that_changed_during_a_stop_is_refused_after_each_start(cluste
 @pytest.mark.parametrize(("rereads", "numbers"), [(False, [1, 2]), (True, [1, 2, 3])])
 def test_any_replaced_file_that_is_not_followed_needs_rereads(cluster, log, tmp_path, rewrite, rereads, numbers):
     append(log, 1, 2)
-    topology = keeping(FileSpout(f"{log}*", rereads=rereads))
+    topology = keeping(FileSpout(log, rereads=rereads))
     running = cluster.submit(topology)
     cluster.advance(1)
     running.kill(wait_s=0, savepoint=tmp_path / "saved")
