@@ -33,7 +33,7 @@ def drain(
             pause(POLL_S)
             continue
         patient_until = now() + NIMBUS_S
-        names.update(set(progress.left).difference(progress.copying))
+        names.update(set(progress.left).difference(progress.copying, progress.overflowed))
         if not progress.is_early:
             request = Drain(progress.supervisor, "look")
             # A stopping supervisor ends with this command, so the other topologies must leave first.
@@ -59,6 +59,8 @@ def _cannot_start(progress: DrainProgress, name: str) -> NotReached:
 
 def _not_empty(progress: DrainProgress) -> NotReached:
     why = {name: f"has no new copy of its state yet (`rainband health {name}` says why)" for name in progress.copying}
+    for name in progress.overflowed:
+        why[name] = "still has dead letters in overflow files there (the supervisor's log says why)"
     why |= progress.stuck
     for name in progress.restoring:
         why[name] = f"has moved, but has not checkpointed since (`rainband errors {name}` says why)"

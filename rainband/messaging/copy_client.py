@@ -5,7 +5,7 @@ from __future__ import annotations
 from rainband.errors import ClusterUnavailable, NotAllowed
 from rainband.messaging.keys import Keys
 from rainband.messaging.rpc import TIMEOUT_S, RpcClient
-from rainband.records.copies import CopyFiles, CopyRequest, Partner, ReadFile
+from rainband.records.copies import CopyFiles, CopyRequest, Partner, ReadFile, StoreOverflow
 from rainband.records.requests import Response
 
 TRANSFER_S = 60.0  # for the largest file over a slow link
@@ -35,7 +35,7 @@ class CopyClient:
 
 
 def choose_timeout_s(request: CopyRequest) -> float:
-    if isinstance(request, ReadFile):
+    if isinstance(request, ReadFile | StoreOverflow):
         return TRANSFER_S
     if isinstance(request, CopyFiles):
         size = sum(map(len, request.files.values()))

@@ -22,7 +22,7 @@ class Drain(Record, frozen=True, tag="drain"):
 class DrainProgress(Record, frozen=True, tag="drain_progress"):
     """`left` names the topologies that are still there, and `stuck` says for some of them why they cannot move.
     Those that are also in `restoring` have moved, but have completed no checkpoint since. Those in `copying` wait for
-    another host to get a copy of their state.
+    another host to get a copy of their state, and those in `overflowed` for one to get their overflow files.
 
     `hung` says for the topologies on other hosts why a worker of theirs cannot start.
 
@@ -36,3 +36,4 @@ class DrainProgress(Record, frozen=True, tag="drain_progress"):
     restoring: tuple[str, ...] = ()
     hung: dict[str, str] = {}
     copying: tuple[str, ...] = ()
+    overflowed: tuple[str, ...] = ()

@@ -116,6 +116,8 @@ def list_letters(
     stored = running.dead_letters(late, component, limit, newest=newest, by_error=by_error, whole=as_json)
     if as_json:
         print_json(stored)
+        for missing in list_missing(stored):
+            print_note(f"warning: {missing}")
         return
     advice = advice_for_all(running, component) if late else []
     now = running.statistics()
@@ -263,8 +265,15 @@ def lines(
     if stored.kept > stored.evicted and not late and not has_advice:
         parts.append(f"once the code is fixed: rainband dead-letters {name} --replay")
     yield "; ".join(parts)
+    yield from list_missing(stored)
+
+
+def list_missing(stored: StoredLetters) -> Iterator[str]:
+    """Yield a line for each worker or host whose rows the listing lacks."""
     for worker in stored.silent:
         yield f"{worker} is not responding, so its dead letters are missing"
+    for host in stored.unreached_hosts:
+        yield f"the overflow files on {host} are missing, until that supervisor is up and has sent them to the topology"
 
 
 def pairs(values: Mapping[str, object]) -> str:

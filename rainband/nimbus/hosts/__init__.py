@@ -5,7 +5,7 @@
 `liveness` holds the leases, and `registry` the last heartbeat of each supervisor. `dead_hosts` finds hosts whose
 processes are gone before their lease expires, through the connections of `port_checker`. `bad_hosts` moves workers that
 keep failing, and `broken_links` names hosts that cannot reach each other.
-`shutdowns` follows workers that are stopping.
+`shutdowns` follows workers that are stopping. `overflow_hosts` sends overflow files after their topology.
 
 Invariants
 - Heartbeats are not stored. So a new leader declares no supervisor dead for one lease, unless its worker ports refuse.

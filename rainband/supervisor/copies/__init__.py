@@ -6,6 +6,8 @@
     relay.py      puts the copier between the workers and the messages to Nimbus
     service.py    the threads and sockets around them
 
+`overflow_sender.py` uses the same port to move the overflow files of a topology that has left this host.
+
 Nimbus chooses the partners, and releases folders: see `nimbus/hosts/partners.py`.
 
 Invariants

@@ -9,8 +9,9 @@ from typing import NamedTuple
 from rainband.errors import RainbandError, Refused, StoreError
 from rainband.host.copy_store import CopyStore, join_names
 from rainband.host.directories import STATE
+from rainband.host.overflow_folders import store_piece
 from rainband.messaging.rpc import failure_of
-from rainband.records.copies import Addressee, CopyFiles, CopyRequest, Folder, HeldFiles, ReadFile
+from rainband.records.copies import Addressee, CopyFiles, CopyRequest, Folder, HeldFiles, ReadFile, StoreOverflow
 from rainband.records.requests import Done, Piece, Response
 from rainband.supervisor.disk import SupervisorMemory
 
@@ -49,6 +50,8 @@ class CopyKeeper:
             if isinstance(request, ReadFile):
                 data = self._read(request)
                 return Piece(data, len(data))
+            if isinstance(request, StoreOverflow):
+                store_piece(self._state, request)
             return Done()
         except OSError as error:
             return failure_of(StoreError(f"{error.filename or self._state}: {error.strerror or error}"))

@@ -14,6 +14,7 @@ import msgspec
 from rainband.errors import RainbandError, Refused
 from rainband.host.disk_space import is_nearly_full
 from rainband.host.machine import read_machine_id
+from rainband.host.overflow_folders import list_filled_folders
 from rainband.messaging.copy_client import CopyClient
 from rainband.messaging.keys import Keys
 from rainband.messaging.own_address import OwnName
@@ -22,6 +23,7 @@ from rainband.records.copies import CopyRequest
 from rainband.records.heartbeats import HeartbeatReply, SupervisorHeartbeat
 from rainband.supervisor.copies.copier import Passed, Transfer
 from rainband.supervisor.copies.keeper import CopyKeeper, Release
+from rainband.supervisor.copies.overflow_sender import OverflowSender
 from rainband.supervisor.copies.relay import PartRelay
 from rainband.supervisor.copies.sending import OwnFiles
 from rainband.supervisor.disk import SupervisorDisk
@@ -60,6 +62,8 @@ class CopyService:
         self._keeper = CopyKeeper(disk.state, disk.topologies, disk.memory, partial(is_nearly_full, disk.state))
         self.relay = PartRelay(disk.memory.supervisor, self.files, self._keeper, send_short)
         self._memory = disk.memory
+        self._state = disk.state
+        self._overflow_sender = OverflowSender(disk.state, keys)
         self._port = port
         self._keys = keys
         self._sender = Sender(self.files, keys, wake)
@@ -107,12 +111,18 @@ class CopyService:
             self._sender.begin(transfer, self._memory.cluster_id)
 
     def complete(self, beat: SupervisorHeartbeat, now: float) -> SupervisorHeartbeat:
-        """Return the heartbeat as `PartRelay.complete` does, with this host's copy port and machine id."""
+        """Return the heartbeat as `PartRelay.complete` does, with this host's copy port, machine and overflow."""
         port = 0 if self._listener is None else self._listener.port
-        return msgspec.structs.replace(self.relay.complete(beat, now), copy_port=port, machine=read_machine_id())
+        return msgspec.structs.replace(
+            self.relay.complete(beat, now),
+            copy_port=port,
+            machine=read_machine_id(),
+            filled_overflow=list_filled_folders(self._state),
+        )
 
     def follow(self, reply: HeartbeatReply) -> None:
         """Process Nimbus's answer to a heartbeat. Each answer repeats which copies may go."""
+        self._overflow_sender.begin(reply.overflow_moves, self._memory.cluster_id)
         release = self.relay.follow(reply)
         if release is not None and self._listener is not None:
             self._listener.release(release)

@@ -185,7 +185,7 @@ function otherBolts(now, component) {
   return [...new Set(spouts.flatMap((one) => one.replays_reach))].filter((name) => name !== component).sort();
 }
 
-function factsOf({ letters, groups, kept, evicted, silent }, now, late, newest) {
+function factsOf({ letters, groups, kept, evicted, silent, unreached_hosts: unreached = [] }, now, late, newest) {
   const total = now && (late ? now.late : now.dead_letters);
   return [`${count(kept, late ? "late row" : "dead letter")} stored.`,
     !late && now?.retrying > 0 && `${count(now.retrying, "row")} waiting for a retry.`,
@@ -193,6 +193,7 @@ function factsOf({ letters, groups, kept, evicted, silent }, now, late, newest) 
     !groups.length && letters.length < kept
       && `The ${newest ? "newest" : "oldest"} ${number(letters.length)} are shown.`,
     evicted > 0 && `Overflow files have ${number(evicted)} of them, which cannot be replayed.`,
+    unreached.length > 0 && `The overflow files on ${unreached.join(", ")} cannot be reached.`,
     silent.length > 0 && `No response from ${silent.join(", ")}.`].filter(Boolean).join(" ");
 }
 

@@ -1,11 +1,12 @@
-"""Fetches state files from the supervisors that have them, for a worker that is restoring its state."""
+"""Fetches state files from the supervisors that have them, for a worker that restores its state or repairs a file."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from pathlib import Path
 
-from rainband.errors import StoreError
+from rainband.checkpoints.pieces import DamagedFile
+from rainband.errors import ClusterUnavailable, RainbandError, StoreError
 from rainband.host.copy_store import find_copy, read_copy
 from rainband.messaging.copy_client import CopyClient
 from rainband.messaging.keys import Keys
@@ -38,6 +39,28 @@ class OtherHosts:
         answer = self._connect(supervisor, cluster).call(request)
         assert isinstance(answer, Piece)
         return answer.data
+
+    def fetch_own_copy(self, path: str) -> bytes:
+        """Return the copy of a state file of this host.
+
+        Raises DamagedFile if no living host has one, and StoreError if Nimbus or such a host does not answer.
+        """
+        name = Path(path).name
+        failure: StoreError = DamagedFile(f"the state file {name} has no copy")
+        try:
+            for host in self._find_cluster().supervisors:
+                if host.supervisor != self._supervisor and host.alive and host.copy_port:
+                    try:
+                        return self.fetch(host.supervisor, self._supervisor, name)
+                    except ClusterUnavailable as error:
+                        failure = StoreError(error.message, error.fix)
+                    except RainbandError:  # it is not the partner
+                        continue
+        except RainbandError as error:
+            failure = StoreError(error.message, error.fix)
+        finally:
+            self.close()
+        raise failure
 
     def close(self) -> None:
         """Forget the addresses too. The next `fetch` connects again."""

@@ -31,3 +31,30 @@ def topology(name, config):
     builder.set_bolt("name", Name()).shuffle_grouping("rows")
     builder.set_bolt("account", Account(), 2).fields_grouping("name", ["customer"])
     return builder.create_topology()
+
+
+class Summarize(Bolt):
+    """Emits rows that no spout could replay, so their dead letters go straight to the host's files."""
+
+    outputs = ("row",)
+    has_rows = False
+
+    def execute(self, tup):
+        self.has_rows = True
+
+    def on_end(self):
+        for row in range(5 * self.has_rows):
+            self.emit([row])
+
+
+class Refuse(Bolt):
+    def execute(self, tup):
+        raise ValueError("a bad row")
+
+
+def stateless_topology(name):
+    builder = TopologyBuilder(name)
+    builder.set_spout("rows", IterableSpout([(0,)], outputs=["row"]))
+    builder.set_bolt("summarize", Summarize()).shuffle_grouping("rows")
+    builder.set_bolt("refuse", Refuse()).shuffle_grouping("summarize")
+    return builder.create_topology()
