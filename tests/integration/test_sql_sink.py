@@ -664,3 +664,12 @@ def test_a_trigger_before_inserts_still_sees_updates(db):
     (notice,) = notices_of(db.sink(key=["item"]), "item cents", [["tea", 3]], f"{db.table}-2-1")
     assert "uses up a value of the sequence" in notice
     assert db.rows() == [(1, "tea", -3)]
+
+
+def test_the_table_of_another_job_is_not_altered_if_it_would_still_refuse_the_rows(db):
+    db.write("name cents", [["ann", 1]], key=["name"])
+    with pytest.raises(UsageError, match="needs a value for 'name'"):
+        db.write("shop qty", [["north", 2]], key=["shop"])
+    assert db.rows() == [("ann", 1)]
+    db.write("name qty", [["ann", 2]], key=["name"])
+    assert db.rows() == [("ann", 1, 2)]
