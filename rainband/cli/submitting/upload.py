@@ -27,7 +27,11 @@ def print_left_behind(modules: Sequence[str], report: Callable[[str], None]) -> 
     from rainband.packaging.side_effects import has_side_effects
 
     if modules := [name for name in modules if has_side_effects(name)]:
-        report(f"workers will not import {', '.join(modules)}; list any that they need in topology.worker.imports")
+        report(
+            f"workers will not import {', '.join(modules)}; they load your steps without running that top-level code. "
+            "If it only builds the topology, nothing is missing. If it sets something up that the steps need, such as "
+            "logging or a registry, list the module in topology.worker.imports"
+        )
 
 
 def print_upload_size(project: Path, report: Callable[[str], None], files: Collection[tuple[str, Path]] = ()) -> None:
