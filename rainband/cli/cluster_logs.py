@@ -7,7 +7,7 @@ from datetime import datetime
 
 from rainband.cli.text.output import print_note, print_result
 from rainband.client.blobs import Control
-from rainband.client.logs import search_logs, workers_of
+from rainband.client.logs import search_logs
 from rainband.client.running import Running
 from rainband.clock import SystemClock
 from rainband.errors import TopologyNotFound, UsageError, did_you_mean
@@ -41,10 +41,18 @@ class ClusterLogs:
                 fix = did_you_mean(self.component, statistics.components)
                 raise UsageError(f"{self.name} has no component {self.component!r}", fix)
             # One query per worker, so that a chatty one cannot crowd out the others.
-            queries: list[tuple[str, ...]] = [(worker,) for worker in workers_of(statistics, self.component)]
+            workers = {f"{task.host}:{task.port}" for task in statistics.tasks} | self._find_earlier_workers()
+            queries: list[tuple[str, ...]] = [(worker,) for worker in sorted(workers)]
             entries = [entry for places in queries or [()] for entry in self._read_new(places, lines)]
         for entry in entries:
             self._print(entry)
+
+    def _find_earlier_workers(self) -> set[str]:
+        """Return the workers that have written entries, including those that a rebalance has ended since."""
+        if self.seen:
+            return {worker for places in self.seen for worker in places}
+        query = LogQuery(self.name, component=self.component, lines=LINES_MAX)
+        return {f"{entry.host}:{entry.port}" for entry in search_logs(self.control, query, SystemClock(), True).lines}
 
     def _read_new(self, places: tuple[str, ...], lines: int) -> list[LogEntry]:
         query = LogQuery(self.name, component=self.component, places=places, lines=LINES_MAX)

@@ -12,7 +12,7 @@ from rainband.editor.connector_forms import OPTION
 from rainband.editor.fields import Column, Field, Values
 from rainband.editor.flow import Step
 from rainband.editor.lexing import match, split
-from rainband.editor.spelling import NUMBER, name_of
+from rainband.editor.spelling import DURATION, NUMBER, is_parameter, name_of
 from rainband.editor.step_forms import ANY_SQL, EMPTY, KINDS, NOT_EMPTY
 from rainband.sql.syntax import QueryRefused, parse
 
@@ -136,12 +136,15 @@ def _check_address(step: Step, values: Values) -> Mistake | None:
 
 
 def _find_table_field(step: Step, offset: int, message: str) -> str:
-    """The option whose value is in the message or at the offset."""
+    """The columns if the message names one, or else the option whose value is in the message or at the offset."""
     values = step.form[1]
     if "definition" in values:
         return "definition"
     if offset > step.first.end:
         return "query" if "query" in values else ""
+    names = [row["name"] for row in values.get("columns", ())]
+    if "column" in message and any(re.search(rf"(?<![\w./]){re.escape(name)}(?![\w./])", message) for name in names):
+        return "columns"
     options = {name: tokens for name, tokens in step.options.items() if name != "connector"}
     for name, tokens in options.items():
         value = tokens[0].value if tokens[0].kind == "string" else ""
@@ -169,6 +172,8 @@ def _lacks_column(inputs: Inputs, source: str, path: str) -> bool:
 
 def _check_view(kind: str, values: Values, inputs: Inputs) -> Iterator[Mistake]:
     yield from _check_chosen_columns(kind, values, inputs)
+    if kind == "window":
+        yield from _check_lengths(values)
     columns = inputs.get(values.get("input", "").lower(), ())
     families = {column.path: column.family for column in columns if column.family in FAMILIES}
     if kind == "filter":
@@ -184,9 +189,16 @@ def _check_view(kind: str, values: Values, inputs: Inputs) -> Iterator[Mistake]:
             yield from _check_formula(row)
 
 
+def _check_lengths(values: Values) -> Iterator[Mistake]:
+    lengths = {"size": "length"} | ({"step": "step"} if values["window"] == "hopping" else {})
+    for field, what in lengths.items():
+        if (duration := DURATION.fullmatch(values[field])) and not int(duration[1]):
+            yield Mistake(field, f"the {what} of the window is 0", "Enter a whole number above 0")
+
+
 def _check_condition(row: Values, family: str | None) -> Iterator[Mistake]:
     column, test, value = row["column"], row["test"], row["value"]
-    if family is None or test in (ANY_SQL, EMPTY, NOT_EMPTY):
+    if family is None or test in (ANY_SQL, EMPTY, NOT_EMPTY) or is_parameter(value):
         return
     if test in TEXT_TESTS:
         if family not in ("text", "list"):

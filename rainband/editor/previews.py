@@ -27,7 +27,7 @@ from rainband.editor.samples import (
 )
 from rainband.editor.showing import shown
 from rainband.editor.spelling import MISSING
-from rainband.errors import RainbandError, UsageError, describe_error
+from rainband.errors import RainbandError, UsageError, describe_error, did_you_mean
 from rainband.errors.passwords import without_passwords
 from rainband.hints import read_signature
 from rainband.sql.database import connect
@@ -96,6 +96,23 @@ class Trial:
                 self.previews[step] = self._preview(statement, step)
                 yield step.name, self.previews[step]
         yield from self._as_deployed()
+        if self.order.checks_tables:
+            yield from self._check_tables()
+
+    def _check_tables(self) -> Iterator[Progress]:
+        """A database that only the workers can reach gives no warning."""
+        for step, preview in self.previews.items():
+            table = self.script.tables.get(step.name.lower())
+            connector = usable_connector(step.connector) if step.is_sink else None
+            if table and connector and connector.is_database and (written := preview.columns or [*table.columns]):
+                from rainband.editor.sink_tables import describe_other_columns  # SQLAlchemy is slow to import
+
+                yield step.name, None
+                warning = ""
+                with suppress(Exception):  # drivers raise their own errors
+                    url = table.options.get("url") or self.secrets.find(table.options["secret"])
+                    warning = describe_other_columns(table, url, written)
+                yield step.name, msgspec.structs.replace(preview, table_warning=warning)
 
     def _is_stuck(self, step: Step) -> bool:
         return step in self.previews and bool(self.previews[step].error or self.previews[step].waits_for)
@@ -145,10 +162,20 @@ class Trial:
         if not rejects_all:
             return None
         fix = "Correct the step. If the sample is not typical, paste other rows at the source"
+        if step.form[0] == "python":
+            fix = self._advise_on_function(step, bad[0].reason) or fix
         offset = statement.start
         mistake = explain_failure(step, self._inputs_of(step), offset, bad[0].reason, fix)
         message = f"this step rejects every sample row: {mistake.message}"
         return StepError(message, *self.flow.place(offset), mistake.fix, "rejects_all_rows", mistake.field)
+
+    def _advise_on_function(self, step: Step, reason: str) -> str:
+        """Name the function of a Python step, and its parameter that an undefined name resembles."""
+        function = next((one for one in self.script.functions if one.name == step.form[1]["_function"]), None)
+        if function is None or not (undefined := re.search(r"name '(\w+)' is not defined", reason)):
+            return ""
+        hint = did_you_mean(undefined[1], inspect.signature(function.call).parameters)
+        return hint or f"Define or import {undefined[1]} in the Python code of {function.name}"
 
     def _inputs_of(self, step: Step) -> Inputs:
         return {source.name.lower(): self.previews[source].paths for source in step.inputs if source in self.previews}

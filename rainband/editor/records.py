@@ -55,7 +55,8 @@ class PreviewOrder(Order, frozen=True):
     """`samples` has rows to use instead of those of a source, by table. Each step answers with up to `rows_max` rows.
 
     With `keep_samples`, what was read for an earlier preview is used again. With `as_text`, all values are text.
-    `parameters` has the value of each `$name` in the text.
+    `parameters` has the value of each `$name` in the text. If it `checks_tables`, it connects to the databases of the
+    sinks, and compares their tables.
     """
 
     text: str
@@ -63,11 +64,15 @@ class PreviewOrder(Order, frozen=True):
     rows_max: Annotated[int, msgspec.Meta(ge=0, le=100_000)] = 10_000
     keep_samples: bool = False
     as_text: bool = False
+    checks_tables: bool = False
     parameters: dict[str, str] = {}
 
 
 class DeployOrder(Order, frozen=True):
-    """The options are those of `rainband submit`. `version` and `overwrite` are as for saving."""
+    """The options are those of `rainband submit`. `version` and `overwrite` are as for saving.
+
+    A dry run finds the columns of the sinks with a preview, for which it takes the `samples`.
+    """
 
     name: str
     text: str
@@ -80,13 +85,15 @@ class DeployOrder(Order, frozen=True):
     version: str | None = None
     overwrite: bool = False
     parameters: dict[str, str] = {}
+    samples: dict[str, list[dict[str, Any] | list[Any]]] = {}
 
 
 class ComparedFlow(Order, frozen=True):
-    """The flow `name`, and the `text` to compare with the one that runs."""
+    """The flow `name`, and the `text` and `parameters` to compare with those that run. Others keep their values."""
 
     name: str
     text: str = ""
+    parameters: dict[str, str] = {}
 
 
 class Difference(Record, frozen=True):
@@ -115,7 +122,7 @@ class LastDeploy(Record, frozen=True):
 
 
 class RunningFlow(Record, frozen=True):
-    """The last of the `versions` runs, with these `steps` and this `text`. Without versions, the flow does not run.
+    """The last of the `versions` runs, with these `steps`, this `text` and these `parameters`, if the flow runs.
 
     The text is null if a topology of the same name runs that was not made from SQL. It `has_started_over` if a deploy
     has dropped all its state. `topology` is the name under which the flow runs, or would run.
@@ -128,6 +135,7 @@ class RunningFlow(Record, frozen=True):
     differences: tuple[Difference, ...] = ()
     last_deploy: LastDeploy | None = None
     has_started_over: bool = False
+    parameters: dict[str, str] = {}
 
 
 class FlowFile(Record, frozen=True):
@@ -216,7 +224,7 @@ class StepPreview(Record, frozen=True):
     A step that `waits_for` another has no rows because of that one's `error`. A source `needs_rows` if it cannot be
     read for a preview, and `is_guessed` if the text does not list its columns. Then `key` is the one that its
     database has. If a step `is_unfinished`, its form still lacks something. `note` says what else to know.
-    If `note_is_about_sample`, it does not apply to the deployed flow.
+    If `note_is_about_sample`, it does not apply to the deployed flow. A `table_warning` is about a sink's table.
     """
 
     columns: tuple[str, ...] = ()
@@ -234,6 +242,7 @@ class StepPreview(Record, frozen=True):
     key: tuple[str, ...] = ()
     note: str = ""
     note_is_about_sample: bool = False
+    table_warning: str = ""
 
 
 class Preview(Record, frozen=True):

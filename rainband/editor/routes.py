@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from hashlib import sha256
@@ -104,7 +104,18 @@ class Editor:
         return ListedFlows(str(folder.path), flows, tuple(folder.data()), forms, tuple(starters.STARTERS), topologies)
 
     def deploy(self, view: ClusterView, asked: Question) -> dict[str, Any]:
-        return self.deployer.deploy(asked.given, self._scripts_in(view))
+        order: DeployOrder = asked.given
+        document = self.deployer.deploy(order, self._scripts_in(view))
+        if order.dry_run:
+            document["warnings"] = [*document.get("warnings", ()), *self._warn_of_tables(order)]
+        return document
+
+    def _warn_of_tables(self, order: DeployOrder) -> Iterator[str]:
+        """Yield a warning for each sink whose table exists with other columns."""
+        wanted = PreviewOrder(
+            order.text, order.samples, rows_max=0, keep_samples=True, checks_tables=True, parameters=order.parameters
+        )
+        return filter(None, [step.table_warning for step in self.process.preview(wanted).steps.values()])
 
     def _scripts_in(self, view: ClusterView) -> ReadScript:
         return partial(self.running_flows.read_script, view.control)

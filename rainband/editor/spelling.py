@@ -55,6 +55,11 @@ def text_of(value: str) -> str:
     return "'" + value.replace("'", "''") + "'"
 
 
+def is_parameter(value: str) -> bool:
+    """Whether a field holds just a `$name`, which stands for a parameter and is not text."""
+    return [token.kind for token in tokens_of(value)] == ["parameter"] and tokens_of(value)[0].text == value
+
+
 def number_of(value: str, what: str) -> str:
     """Raises UsageError."""
     if not NUMBER.fullmatch(value.strip()):

@@ -28,6 +28,7 @@ from rainband.editor.spelling import (
     column_of,
     duration_in,
     interval_of,
+    is_parameter,
     name_in,
     name_of,
     path_in,
@@ -133,6 +134,7 @@ def _write_condition(row: Values, is_alone: bool) -> str:
     is_bare = (
         family in ("", "number") if NUMBER.fullmatch(value) else value in ("true", "false") and family in ("", "flag")
     )
+    is_bare |= is_parameter(value)
     sql = value if is_bare else text_of(value) if value or row.get("_is_blank") else MISSING
     return _chosen(TESTS, test).format(column=column_of(row.get("column", "")), value=sql)
 

@@ -15,6 +15,7 @@ from rainband.editor.spelling import (
     column_of,
     duration_in,
     interval_of,
+    is_parameter,
     name_in,
     name_of,
     number_of,
@@ -122,7 +123,7 @@ def _shown(value: Tokens) -> str:
         return ", ".join(map(_shown, filter(None, split(value[1:-1]))))
     if value[0].text == "{":
         return "\n".join([f"{pair[0].value}={_shown(pair[2:])}" for pair in split(value[1:-1]) if len(pair) > 2])
-    return value[0].value if len(value) == 1 and value[0].kind == "string" else source_of(value).lower()
+    return value[0].value if len(value) == 1 and value[0].kind in ("string", "parameter") else source_of(value).lower()
 
 
 def _constant(name: str, value: str, kind: str) -> str:
@@ -130,6 +131,8 @@ def _constant(name: str, value: str, kind: str) -> str:
     if without_passwords(value) != value or any(equals and CREDENTIAL.search(key) for key, equals, _ in pairs):
         fix = "Put the whole value into a secret, and enter its name under secret"
         raise UsageError(f"the option {name} contains a password, which must not go into the file", fix)
+    if is_parameter(value):
+        return value
     if kind == "number" or (kind == "text_or_number" and NUMBER.fullmatch(value.strip())):
         return number_of(value, name)
     if kind == "flag":

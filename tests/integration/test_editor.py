@@ -26,8 +26,8 @@ LEND_DURING_REFUSAL = """((token) => {
   window.fetch = async (...request) => {
     const answer = await send(...request);
     if (answer.status !== 401) return answer;
-    new BroadcastChannel("token").postMessage({ token, at: Date.now() });
-    await new Promise((done) => addEventListener("token", done));
+    localStorage.setItem("token", token);
+    dispatchEvent(new StorageEvent("storage", { key: "token", newValue: token }));
     return answer;
   };
 })"""
@@ -59,7 +59,7 @@ def create(user, served, name):
 def forget_token(user, served):
     user.browser.open(f"{served.address}/#/cluster")
     user.element("h1")
-    user.browser.run("sessionStorage.clear()")
+    user.browser.run("sessionStorage.clear(); localStorage.clear()")
     user.browser.reload()
 
 

@@ -82,7 +82,7 @@ def follow_cluster(logs: ClusterLogs) -> None:
 @click.option("-f", "--follow", is_flag=True, help="Keep printing new lines until Ctrl-C.")
 @click.option("--lines", type=click.IntRange(0), default=20, show_default=True, help="Number of lines per worker.")
 @click.option("--state", type=click.Path(), metavar="DIRECTORY", help="The supervisor's state directory (state.dir).")
-@click.option("--component", default="", help="Show only its workers, without the lines that name other components.")
+@click.option("--component", default="", help="Leave out the lines that name other components.")
 @options.nimbus_option
 @options.settings_options
 @options.json_option

@@ -5,6 +5,7 @@ import { h } from "./dom.js";
 import { call } from "./flows.js";
 import { Handover, review } from "./handover.js";
 import { cureOf } from "./health.js";
+import { describeKill } from "./killed.js";
 import { ask, poll, Stream } from "./live.js";
 import { blockingMistakes, mistakeView } from "./mistakes.js";
 import { isFinished, linkOf, problem, status, verdict, words } from "./words.js";
@@ -69,18 +70,20 @@ export class Deploy {
 
   open() {
     this.page.flush();
-    this.asked = { overwrite: false, replaces: !!this.page.running.version, emptied: new Set(), mistakes: [], handover: new Handover(() => this.request(true)) };
+    this.asked = { overwrite: false, replaces: !!this.page.running.version, emptied: new Set(), typed: new Map(), mistakes: [], handover: new Handover(() => this.request(true)) };
     this.request(true);
   }
 
   async request(isDryRun) {
     const { asked, page } = this;
     const { draft } = page;
+    if (asked.busy && !isDryRun) return; // a button is disabled only with the next frame, which a double click can beat
     Object.assign(asked, { busy: isDryRun ? "Checking what a deploy would do …" : "Deploying. This continues even if you close the page …", failed: null });
     page.draw();
     try {
-      const hasValues = () => draft.parameters.every((name) => draft.entered.has(name));
+      const hasValues = () => draft.parameters.every((name) => Object.hasOwn(draft.values, name));
       await draft.applyInputs();
+      if (isDryRun) await page.running.look(); // which finds the name of the topology, and the running values
       await draft.previewing;
       asked.mistakes = hasValues() ? blockingMistakes(draft) : [];
       if (!hasValues() || asked.mistakes.length > 0) {
@@ -89,16 +92,16 @@ export class Deploy {
         return;
       }
       if (isDryRun) {
-        await page.running.look(); // which finds the name of the topology
         if (page.running.failed) throw page.running.failed;
         const { topologies, killed = [] } = await ask("/api/topologies");
-        asked.resumes = killed.some((one) => one.name === draft.topology && one.only_copy_of);
+        asked.killed = killed.find((one) => one.name === draft.topology);
+        asked.resumes = !!asked.killed?.only_copy_of;
         asked.replaces = asked.resumes || topologies.some((one) => one.name === draft.topology);
       }
       let { text } = draft;
       for (const edit of emptyingEdits(asked)) ({ text } = await call("edit", { name: draft.name, text, edit }));
       const order = { name: draft.name, text, version: draft.file.version, overwrite: asked.overwrite, replace: asked.replaces, drop_state: asked.handover.dropState, rename_state: asked.handover.renameState, keep_state: asked.handover.keepState, parameters: draft.values };
-      if (isDryRun) [asked.found, asked.now] = [await call("deploy", { ...order, dry_run: true }), asked.resumes ? { components: {} } : asked.replaces && await ask(this.path)];
+      if (isDryRun) [asked.found, asked.now] = [await call("deploy", { ...order, samples: draft.samples, dry_run: true }), asked.resumes ? { components: {} } : asked.replaces && await ask(this.path)];
       else await this.submit(order, asked);
     } catch (error) {
       asked.failed = error;
@@ -126,25 +129,25 @@ export class Deploy {
     this.asked = null;
   }
 
-  /** A field for each $parameter. Other values need another dry run before they can be deployed. */
+  /** A field for each $parameter. What is typed there counts only once the user has confirmed it, and needs another dry run. */
   parameterFields() {
     const { page, asked } = this;
     const { draft } = page;
     if (!draft.parameters.length) return null;
     const enter = (name) => (event) => {
-      draft.entered.set(name, event.target.value);
+      asked.typed.set(name, event.target.value);
       Object.assign(asked, { found: null, failed: null });
       page.draw();
     };
     const check = (event) => {
       event.preventDefault();
-      draft.preview();
+      draft.setValues({ entered: new Map([...draft.entered, ...asked.typed]) });
       this.request(true);
     };
     return h("form", { key: "parameters", class: "parameters", onsubmit: check },
       h("p", null, "This flow has parameters. Previews use these values too."),
       draft.parameters.map((name) => h("label", { key: name }, h("code", null, `$${name}`),
-        h("input", { name: `parameter ${name}`, value: draft.entered.get(name) ?? "", required: true, autocomplete: "off", spellcheck: "false", disabled: !!asked.busy, oninput: enter(name) }))),
+        h("input", { name: `parameter ${name}`, value: asked.typed.get(name) ?? draft.values[name] ?? "", required: true, autocomplete: "off", spellcheck: "false", disabled: !!asked.busy, oninput: enter(name) }))),
       h("button", { key: "check", type: "submit", disabled: !!asked.busy || !!asked.found }, "Use these values"));
   }
 
@@ -186,7 +189,7 @@ export class Deploy {
     const { asked, page } = this;
     if (!asked) return null;
     const { found, now, busy, failed, handover, replaces } = asked;
-    const title = replaces ? `Replace the ${asked.resumes ? "killed" : "running"} ${page.name}` : `Deploy ${page.name}`;
+    const title = replaces ? `Replace the ${asked.resumes ? "killed" : (now || this.now)?.status === "INACTIVE" ? "stopped" : (now || this.now)?.drained ? "finished" : "running"} ${page.name}` : `Deploy ${page.name}`;
     const does = !replaces ? "starts it from the beginning of its sources" : asked.resumes ? "continues where it was killed" : now?.status === "INACTIVE" ? "starts it in place of the stopped version" : "replaces the running version";
     const isUnused = failed?.reason === "nothing_to_run";
     const file = quoteForShell(`${page.name}.sql`);
@@ -195,7 +198,7 @@ export class Deploy {
     return h("dialog", { key: "deploy", class: "wide", "aria-label": title, ref: (dialog) => dialog.showModal(), onclose: () => { if (this.asked === asked) this.asked = null; page.draw(); } },
       h("h2", null, title), this.parameterFields(), busy && h("p", { key: "busy", role: "status" }, busy),
       !busy && asked.mistakes.length > 0 && this.mistakes(),
-      found && !failed && [!busy && !found.refused && h("p", { key: "accepted" }, `The cluster would accept this flow. ${replaces ? "Replace" : "Deploy"} saves ${page.name}.sql and ${does}.`), this.warnings(), review(found),
+      found && !failed && [!busy && !found.refused && h("p", { key: "accepted" }, `The cluster would accept this flow. ${replaces ? "Replace" : "Deploy"} saves ${page.name}.sql and ${does}.`), this.warnings(), review(found), asked.killed && !replaces && h("p", { key: "killed" }, describeKill(asked.killed)),
         now ? handover.view(found, now, !!busy) : found.components.filter((one) => one.result === "refused").map(({ why, fix }) => h("div", null, problem({ message: why, fix }))),
         startsOver(asked) && this.emptying()],
       failed && problem(isUnused ? { message: "this flow has no sink", fix: "Add one after the last step. For a live table or chart, use SQLite, which needs no server." } : failed),

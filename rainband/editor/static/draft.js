@@ -20,7 +20,8 @@ export class Draft {
     Object.assign(this, { name, file: null, text: "", steps: [], past: [], future: [], samples: {}, previews: new Map(), errors: [], waiting: 0, rowsMax: SHOWN_ROWS });
     this.columns = new Map(); // the last known ones of each step, which forms offer even while it has an error
     this.parameters = []; // the names of its $parameters
-    this.entered = new Map(); // their values, which are not saved with the file
+    this.runningValues = {}; // their values in the running version
+    this.entered = new Map(); // the values that the user has chosen in place of those, which are not saved with the file
     this.inputs = new Inputs();
     this.queue = Promise.resolve();
   }
@@ -30,9 +31,17 @@ export class Draft {
     return !!this.file && (this.text !== this.file.text || this.inputs.hasUnsaved);
   }
 
-  /** The values that were entered for the parameters that the text still has. */
+  /** The values of the parameters that the text still has. With the text, they make up a version. */
   get values() {
-    return Object.fromEntries([...this.entered].filter(([name]) => this.parameters.includes(name)));
+    return Object.fromEntries([...Object.entries(this.runningValues), ...this.entered].filter(([name]) => this.parameters.includes(name)));
+  }
+
+  /** Changes `runningValues` or `entered`. The preview follows, so that it always judges the values that would be deployed. */
+  setValues(change) {
+    const before = this.values;
+    Object.assign(this, change);
+    for (const [name, value] of this.entered) if (this.runningValues[name] === value) this.entered.delete(name); // so it follows a rollback
+    if (this.parameters.some((name) => this.values[name] !== before[name])) this.preview();
   }
 
   step(name) {
@@ -60,8 +69,13 @@ export class Draft {
   }
 
   async show(text, edit) {
+    const isByHand = !edit || edit.do === "type";
+    const editedAt = this.inputs.sql === null ? performance.now() : this.inputs.sqlAt;
+    const earlierForms = () => (isByHand ? this.inputs.unappliedForms.filter((form) => form.kind !== NAME && form.setAt < editedAt && hasForm(this, form)) : []);
+    for (const form of earlierForms()) form.noteReplaced(this.step(form.step));
     const drawn = await call("edit", { name: this.name, text, edit });
     Object.assign(this, { text: drawn.text, steps: drawn.steps, parameters: drawn.parameters });
+    for (const form of earlierForms()) form.forgetSuperseded(this.step(form.step));
     return drawn.chosen;
   }
 

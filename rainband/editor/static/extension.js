@@ -2,8 +2,7 @@
 
 import { EditorPage } from "./editor.js";
 import { call, FlowsPage, linkTo } from "./flows.js";
-import { ask } from "./live.js";
-import { tabsAsked } from "./token.js";
+import { session } from "./token.js";
 
 document.head.append(Object.assign(document.createElement("link"), { rel: "stylesheet", href: "editor.css" }));
 
@@ -11,8 +10,8 @@ export const PAGES = { flows: { title: "Flows", typeOf: (name) => (name ? Editor
 
 /** The flow from which a topology was made, if it is in the folder and the user may edit it. */
 export async function originOf(topology) {
-  await tabsAsked;
-  if ((await ask("/api/me")).role !== "deploy") return null;
+  await session.ready;
+  if (session.me?.role !== "deploy") return null;
   const { flows, topologies } = await call("list");
   const flow = flows.find((name) => topologies[name] === topology);
   return flow && { text: "Open in the editor", href: linkTo(flow) };

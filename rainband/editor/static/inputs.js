@@ -1,14 +1,28 @@
-// The one owner of what the user has typed into a flow and its files do not have yet. Only `discard` gives any of it up.
+// The one owner of what the user has typed into a flow and its files do not have yet. Only `discard`, or a later edit of the same field, gives any of it up.
 
 /** What was entered into the form of one step. The text lacks the fields in `unapplied`, and `error` says why. */
 class FormInput {
   constructor(step, kind) {
-    Object.assign(this, { step, kind, values: {}, unapplied: new Set(), error: null, isDeleted: false });
+    Object.assign(this, { step, kind, values: {}, unapplied: new Set(), error: null, isDeleted: false, setAt: 0 });
+    this.replaced = new Map(); // what the text had for each unapplied field, as JSON
   }
 
   set(field, value) {
     this.values[field] = value;
     this.unapplied.add(field);
+    this.replaced.delete(field);
+    this.setAt = performance.now();
+  }
+
+  /** Notes what the unapplied fields would replace in the `step`, before the text is changed elsewhere. */
+  noteReplaced(step) {
+    for (const field of this.unapplied) if (!this.replaced.has(field)) this.replaced.set(field, JSON.stringify(step.values[field]));
+  }
+
+  /** Gives up the fields that a later edit of the text has changed, because applying them would undo that edit. */
+  forgetSuperseded(step) {
+    this.forget([...this.unapplied].filter((field) => this.replaced.has(field) && this.replaced.get(field) !== JSON.stringify(step.values[field])));
+    if (!this.unapplied.size) this.error = null;
   }
 
   /** The text now has these `values`. A field that was typed into meanwhile stays unapplied. */
@@ -48,6 +62,7 @@ export class Inputs {
     this.forms = [];
     this.modules = new Map();
     this.sql = null; // the whole text, from the SQL view
+    this.sqlAt = 0; // when that was typed
     this.pasted = new Map(); // the text of sample rows, by source, which is never saved
   }
 

@@ -27,6 +27,11 @@ export class Running {
     return this.found?.versions.at(-1);
   }
 
+  /** Stands for the version on the canvas. */
+  get shown() {
+    return JSON.stringify([this.page.draft.text, [...this.page.draft.entered]]);
+  }
+
   /** The step of that name in the running version. */
   step(name) {
     return this.found?.steps.find((step) => step.name === name);
@@ -44,11 +49,12 @@ export class Running {
     this.waiting += 1;
     return this.looking = this.looking.then(async () => {
       if (!draft.file) return;
-      this.compared = draft.text;
-      const found = await call("running", { name: draft.name, text: draft.text });
+      this.compared = this.shown;
+      const found = await call("running", { name: draft.name, text: draft.text, parameters: Object.fromEntries(draft.entered) });
       if (this.isClosed) return;
       Object.assign(this, { found, failed: null });
       draft.topology = found.topology;
+      if (this.version) draft.setValues({ runningValues: found.parameters });
       page.deploy.watch(!!this.version);
       // A deploy that outlived its page has saved the file after this page had opened it.
       const saved = found.last_deploy?.file_version;
@@ -63,13 +69,13 @@ export class Running {
 
   view() {
     const { page, version } = this;
-    if (!this.waiting && this.compared !== page.draft.text) this.look();
+    if (!this.waiting && this.compared !== this.shown) this.look();
     if (this.failed) return h("div", { key: "unknown" }, problem(this.failed, "Until then, the status of this flow is unknown."));
     return [this.lastDeploy(), version && !page.deploy.isDeploying && this.bar(version), this.refused && h("div", { key: "refused" }, problem(this.refused))];
   }
 
   bar({ number, started_at: since, rollback_to: again }) {
-    const { page, found: { text, differences, versions } } = this;
+    const { page, found: { text, differences, versions, parameters } } = this;
     const { now } = page.deploy;
     const isStopped = now?.status === "INACTIVE";
     const which = `Version ${number}${again ? `, a rollback to version ${again},` : ""} ${isStopped ? "is stopped" : now?.drained ? "has finished" : `has been running since ${dayAndClock(since)}`}.`;
@@ -77,7 +83,8 @@ export class Running {
     const rollBack = () => { this.rollback = new Rollback(page.draft.topology, versions.at(-2), page.draw, () => { this.rollback = null; this.look(); page.draw(); }); };
     return h("section", { key: "running", class: text === null || differences.length ? "running finding degraded" : "running finding", "aria-label": "On the cluster" },
       h("p", { role: "status" }, h("strong", null, which), " ",
-        text === null ? "The running topology has the same name, but was not deployed from a flow." : differences.length ? `Undeployed changes: ${named}.` : "No undeployed changes."),
+        text === null ? "The running topology has the same name, but was not deployed from a flow." : differences.length ? `Undeployed changes: ${named}.` : "No undeployed changes.",
+        Object.keys(parameters).length > 0 && [" Running values: ", Object.entries(parameters).map(([name, value], at) => [at > 0 && ", ", h("code", null, `$${name} = ${value}`)]), "."]),
       h("div", { class: "actions" }, differences.length > 0 && button("Differences", () => { this.isComparing = true; page.draw(); }, { key: "differences" }),
         button(isStopped ? "Start" : "Stop", () => this.order(isStopped ? "activate" : "deactivate"),
           { key: "stop", disabled: !isStopped && now?.status !== "ACTIVE", title: isStopped ? "Resume where it left off" : "Pause the sources and keep the state" }),
@@ -111,6 +118,6 @@ export class Running {
     return h("dialog", { key: "differences", class: "wide", "aria-label": "Differences", ref: (dialog) => dialog.showModal(), onclose: close },
       h("h2", null, `Differences from version ${this.version.number}`), h("p", { class: "facts" }, "Lines marked - are running on the cluster. Lines marked + are your undeployed changes."),
       differences.map(({ name, how, lines }) => [h("h3", null, `${name || "Other statements"}: ${how}`), h("pre", { class: "changes" }, lines.map(line))]),
-      h("footer", null, differences.some(({ name }) => !name.endsWith(".py")) && button("Open the running version", () => this.open(text), { title: "Undo restores your changes" }), button("Close", close, { class: "sure" })));
+      h("footer", null, differences.some(({ name }) => !name.endsWith(".py")) && button("Open the running version", () => { this.page.draft.setValues({ entered: new Map() }); this.open(text); }, { title: "Undo restores your changes to the text" }), button("Close", close, { class: "sure" })));
   }
 }

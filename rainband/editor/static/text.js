@@ -19,7 +19,7 @@ export class Text {
 
   type(text) {
     const { page } = this;
-    page.draft.inputs.sql = text;
+    Object.assign(page.draft.inputs, { sql: text, sqlAt: performance.now() });
     page.later(() => page.attempt(async () => {
       await page.draft.catchUp();
       this.follow();

@@ -2,10 +2,10 @@
 
 import { h } from "./dom.js";
 import { count } from "./format.js";
-import { linkOf, sentence, words } from "./words.js";
+import { isAboutStart, linkOf, sentence, words } from "./words.js";
 
 /** The findings that affect the verdict. The others are warnings, or bad rows within the tolerance. */
-export const problemsOf = (health) => health?.findings.filter((finding) => finding.verdict !== "healthy") ?? [];
+export const problemsOf = (health) => health?.findings.filter((finding) => finding.verdict !== "healthy" && !isAboutStart(finding)) ?? [];
 
 /** The verdict of the worst problem of a component, or undefined. */
 export const verdictOf = (now, name) => problemsOf(now.health).find((finding) => finding.component === name)?.verdict;
@@ -20,7 +20,7 @@ export function sentences(now) {
   const adds = !isSaid(diagnosis.text) && !(diagnosis.cause === "failing" && verdictOf(now, diagnosis.component));
   const isAdvised = findings.some((finding) => finding.cure.endsWith(diagnosis.cure));
   return h("section", { class: problemsOf(now.health).length ? "sentence troubled" : "sentence", "aria-live": "polite" },
-    findings.map((finding) => h("div", { key: `${finding.kind} ${finding.component}`, class: `finding ${finding.verdict}` },
+    findings.map((finding) => h("div", { key: `${finding.kind} ${finding.component}`, class: isAboutStart(finding) ? "finding" : `finding ${finding.verdict}` },
       h("p", null, words(finding.text, null, link, labels)), cureOf(now, finding))),
     adds && h("div", { key: "limit" }, h("p", null, words(diagnosis.text, diagnosis, link, labels)), !isAdvised && cureOf(now, diagnosis)),
     standstill && !isSaid(standstill) && h("p", { class: "cure still" }, words(standstill, null, link, labels)),

@@ -7,6 +7,7 @@ import { Requested, Stream, tell } from "./live.js";
 import { labelOf, linkOf, problem, tabs, words } from "./words.js";
 
 const SHOWN = 200;
+const RETRY_MS = 2000;
 const CHARACTERS = 2000; // of one value
 const ORDERS = { error: "by error", newest: "newest first", oldest: "oldest first" };
 
@@ -35,7 +36,10 @@ export class LettersPage {
     const isOutdated = total !== this.listedTotal && !this.list?.busy && (this.hasReplayed || !this.list?.found?.kept);
     const isOther = JSON.stringify(this.list?.body) !== JSON.stringify(body);
     if (isOther) this.list = new Requested(`${this.stream.path}/dead-letters`, this.draw, body);
-    if (isOther || isOutdated) {
+    // Workers that are starting cannot answer yet.
+    const isRetryDue = this.list.failed && ![401, 403].includes(this.list.failed.status) && performance.now() - this.listedAt > RETRY_MS;
+    if (isOther || isOutdated || isRetryDue) {
+      this.listedAt = performance.now();
       this.listedTotal = total;
       this.list.request();
     }

@@ -7,9 +7,9 @@ import { ask, tell } from "./live.js";
 import { labelOf, problem, sentence } from "./words.js";
 
 export class Rollback {
-  /** `ended(done)` is called when the dialog closes, with whether the earlier `version` runs. `killed` is the last version, if it was killed. */
-  constructor(name, version, draw, ended, withState = false, killed = null) {
-    Object.assign(this, { name, version, draw, ended, path: `/api/topologies/${encodeURIComponent(name)}`, withState, inactive: null, force: false, isKilled: !!killed, undoesKill: killed?.number === version.number });
+  /** `ended(done)` is called when the dialog closes, with whether the earlier `version` runs. */
+  constructor(name, version, draw, ended, withState = false) {
+    Object.assign(this, { name, version, draw, ended, path: `/api/topologies/${encodeURIComponent(name)}`, withState, inactive: null, force: false, undoesKill: false });
     this.handover = new Handover(() => this.check());
     this.check();
   }
@@ -29,15 +29,28 @@ export class Rollback {
   }
 
   check() {
-    return this.attempt("Checking what a rollback would do …", async () => {
-      [this.found, this.now] = await Promise.all([tell(`${this.path}/rollback/dry-run`, this.trial), this.isKilled ? { components: {} } : ask(this.path)]);
-      this.inactive ??= this.found.is_paused;
-    });
+    return this.attempt("Checking what a rollback would do …", () => this.review());
+  }
+
+  /** What the dialog says holds only while `latest` is the newest version, so the order names that. */
+  async review() {
+    const latest = (await ask(`${this.path}/versions`)).versions.at(-1);
+    Object.assign(this, { latest: latest.number, undoesKill: !!latest.ended_at && latest.number === this.version.number });
+    [this.found, this.now] = await Promise.all([tell(`${this.path}/rollback/dry-run`, this.trial), latest.ended_at ? { components: {} } : ask(this.path)]);
+    this.inactive ??= this.found.is_paused;
   }
 
   send() {
     return this.attempt("Rolling back. This continues even if you close the page …", async () => {
-      await tell(`${this.path}/rollback`, { ...this.trial, active: this.inactive === null ? null : !this.inactive });
+      this.isSending = true;
+      try {
+        await tell(`${this.path}/rollback`, { ...this.trial, latest: this.latest, active: this.inactive === null ? null : !this.inactive });
+      } catch (error) {
+        await this.review().catch(() => {}); // the topology may have changed
+        throw error;
+      } finally {
+        this.isSending = false;
+      }
       this.ended(true);
     });
   }
@@ -78,7 +91,7 @@ export class Rollback {
       withState && this.warnings(), withState && (this.force || this.losesRows) && choice("force", "Lose the rows since then", "Their source has forgotten them, so they cannot be read again."),
       choice("inactive", "Leave it paused", "No rows are read until you start it."), failed && problem(failed),
       h("details", { key: "command" }, h("summary", null, "In a terminal"), this.command()),
-      h("footer", { key: "footer" }, h("button", { type: "button", onclick: () => this.ended(false) }, "Cancel"),
+      h("footer", { key: "footer" }, h("button", { type: "button", onclick: () => this.ended(false) }, this.isSending ? "Close" : "Cancel"),
         h("button", { type: "button", class: "sure danger", disabled: !!busy || (withState ? this.losesRows : !!found?.refused), onclick: () => this.send() }, "Roll back")));
   }
 }

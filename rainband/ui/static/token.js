@@ -1,34 +1,82 @@
-// The token of this tab. It is never stored beyond the tab, so a new tab asks the open ones, which only pages of the same origin can do.
+// The one owner of the browser's token, and of what that token allows.
 
-const ANSWER_MS = 250;
-const tabs = new BroadcastChannel("token");
+const NAME = "token";
 
-let own = null; // `at` is when it was entered
-let borrowed = null;
-try { own = JSON.parse(sessionStorage.getItem("entered token")); borrowed = JSON.parse(sessionStorage.getItem("borrowed token")); } catch { /* Without storage, a token lasts as long as the page. */ }
+/** A token in one of the browser's stores. Without storage, it lasts as long as the page. */
+class Slot {
+  constructor(store, name = NAME) {
+    Object.assign(this, { store, name, fallback: "" });
+  }
 
-function keep(name, entry) {
-  try { sessionStorage.setItem(name, JSON.stringify(entry)); } catch { /* as above */ }
-  return entry;
+  get token() {
+    try { return this.store().getItem(this.name) ?? ""; } catch { return this.fallback; }
+  }
+
+  set token(token) {
+    this.fallback = token;
+    try {
+      if (token) this.store().setItem(this.name, token);
+      else this.store().removeItem(this.name);
+    } catch { /* The fallback has it. */ }
+  }
 }
 
-export const token = () => (own ?? borrowed)?.token ?? "";
+/**
+ * A tab uses the token of the link that it has opened, or else the one that any tab has opened last. A token is used
+ * only once the server has accepted it, and is dropped when the server refuses it. It fires "change" when `me` changes.
+ */
+class Session extends EventTarget {
+  offered = new Slot(() => sessionStorage, "offered token"); // of a link, until the server has judged it
+  own = new Slot(() => sessionStorage);
+  shared = new Slot(() => localStorage);
+  me = null; // the caller's name and role, or null while the server accepts none
+  refusals = 0; // counts the requests that have failed for lack of a token or a role
+  ready = Promise.resolve(); // resolves when the token to send is known
 
-/** Whether the address has a token, which is then sent with each request of this tab. */
-export function takeToken() {
-  const given = /^#token=([\w-]+)/.exec(location.hash)?.[1];
-  if (given) tabs.postMessage(own = keep("entered token", { token: given, at: Date.now() }));
-  return !!given;
+  get token() {
+    return this.own.token || this.shared.token;
+  }
+
+  get canOperate() {
+    return ["operate", "deploy"].includes(this.me?.role);
+  }
+
+  /** Finds out which token counts, beginning with the `offered` one of a link. Checks take turns. */
+  check(offered) {
+    if (offered) this.offered.token = offered;
+    return this.ready = this.ready.then(async () => {
+      const me = await this.choose();
+      if (me === undefined || JSON.stringify(me) === JSON.stringify(this.me)) return;
+      this.me = me;
+      this.dispatchEvent(new Event("change"));
+    });
+  }
+
+  /** Resolves to the caller, to null if there is none, or to undefined if the server does not answer. */
+  async choose() {
+    const offered = this.offered.token;
+    for (const token of new Set([offered, this.own.token, this.shared.token].filter(Boolean))) {
+      const me = await identify(token);
+      if (me === undefined) return me;
+      const ended = me ? [this.offered] : [this.offered, this.own, this.shared];
+      for (const slot of ended) if (slot.token === token) slot.token = "";
+      if (!me) continue;
+      if (token === offered) this.own.token = token;
+      if (token === offered || !this.shared.token) this.shared.token = token;
+      return me;
+    }
+    return identify(""); // a password or a login proxy needs no token here
+  }
 }
 
-// The newest token counts, because a tab may be left from an editor that has ended.
-tabs.onmessage = ({ data }) => {
-  if (!data) return token() && tabs.postMessage(own ?? borrowed);
-  if (own || data.at <= (borrowed?.at ?? 0)) return;
-  borrowed = keep("borrowed token", data);
-  dispatchEvent(new Event("token"));
-};
-if (!own) tabs.postMessage(null);
+export const authorization = (token) => (token ? { Authorization: `Bearer ${token}` } : {});
 
-/** Resolves when the other tabs have had the time to answer. */
-export const tabsAsked = new Promise((done) => setTimeout(done, own || location.hash.startsWith("#token=") ? 0 : ANSWER_MS));
+async function identify(token) {
+  const answer = await fetch("/api/me", { headers: authorization(token) }).catch(() => null);
+  if (answer?.ok) return answer.json().catch(() => undefined);
+  return [401, 403].includes(answer?.status) ? null : undefined;
+}
+
+export const session = new Session();
+
+addEventListener("storage", ({ key, newValue }) => key === NAME && newValue && session.check());

@@ -246,7 +246,7 @@ function ledger(now) {
   return h("div", { class: "ledger" },
     h("dl", { class: "sum" }, entry(now.emitted + now.untracked, "emitted"), entry(now.acked, ackTerms(now).acked), entry(now.pending, ackTerms(now).pending),
       entry(now.failed, "failed"), entry(now.lost, "lost", now.lost ? "bad" : ""), now.untracked > 0 && entry(now.untracked, "untracked")),
-    h("dl", null, entry(queuedIn(now), "queued at bolts"), entry(now.replayed, "replayed"), deadLetters, kept(now.late, ofAllVersions(now, "late"), true),
+    h("dl", null, entry(queuedIn(now), "queued at bolts"), entry(now.replayed, "emitted again"), deadLetters, kept(now.late, ofAllVersions(now, "late"), true),
       now.evicted > 0 && entry(now.evicted, ofAllVersions(now, "moved to files"), "bad")));
 }
 

@@ -2,26 +2,26 @@
 
 import { h } from "./dom.js";
 import { dayAndClock } from "./format.js";
-import { ask, poll } from "./live.js";
+import { poll } from "./live.js";
 import { Rollback } from "./rollback.js";
+import { session } from "./token.js";
 import { problem, table, tabs } from "./words.js";
 
 export class VersionsPage {
   /** `part` is the number of a version to offer a rollback to, as in "3" or "3-with-state". */
   constructor({ name, part }, draw) {
-    Object.assign(this, { name, draw, title: `${name}: versions`, versions: [], rollback: null, allowed: false, done: "" });
+    Object.assign(this, { name, draw, title: `${name}: versions`, versions: [], rollback: null, done: "" });
     this.path = `/api/topologies/${encodeURIComponent(name)}`;
     let offered = parseInt(part, 10);
     const show = (found) => {
       Object.assign(this, found);
-      const version = this.allowed && this.versions.find(({ number, ended_at }) => number === offered && ended_at);
+      const version = session.canOperate && this.versions.find(({ number, ended_at }) => number === offered && ended_at);
       if (!version) return draw();
       offered = 0;
       history.replaceState(null, "", `#/versions/${encodeURIComponent(name)}/`); // or a reload would offer it again
       this.ask(version, part.endsWith("-with-state"));
     };
     this.close = poll(`${this.path}/versions`, 2, ({ versions }) => show({ versions, failed: null }), (failed) => show({ failed }));
-    ask("/api/me").then((me) => show({ allowed: ["operate", "deploy"].includes(me.role) }), () => {});
   }
 
   get isKilled() {
@@ -33,7 +33,7 @@ export class VersionsPage {
       key: one.number,
       cells: [`${one.number}${one.rollback_to ? ` (rollback to ${one.rollback_to})` : ""}`, dayAndClock(one.started_at), one.ended_at ? dayAndClock(one.ended_at) : "running",
         h("code", null, one.code.slice(0, 12)), one.has_savepoint ? "kept" : "–",
-        one.ended_at && this.allowed ? h("button", { type: "button", onclick: () => this.ask(one) }, "Roll back") : ""],
+        one.ended_at && session.canOperate ? h("button", { type: "button", onclick: () => this.ask(one) }, "Roll back") : ""],
     }));
     return h("article", null, h("header", { class: "title" }, h("h1", { tabindex: -1 }, this.name), tabs(this.name, "versions")),
       this.failed && problem(this.failed), this.done && h("p", { key: "done", class: "advice", role: "status" }, this.done),
@@ -43,10 +43,11 @@ export class VersionsPage {
   }
 
   ask(version, withState = false) {
-    this.rollback = new Rollback(this.name, version, this.draw, (isDone) => {
+    const rollback = new Rollback(this.name, version, this.draw, (isDone) => {
       if (isDone) this.done = `Rolled back to version ${version.number}.`;
-      this.rollback = null;
+      if (this.rollback === rollback) this.rollback = null; // one that was closed may end under a newer dialog
       this.draw();
-    }, withState, this.isKilled && this.versions.at(-1));
+    }, withState);
+    this.rollback = rollback;
   }
 }

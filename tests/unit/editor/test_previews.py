@@ -353,3 +353,46 @@ def test_errors_keep_their_reason_when_the_planner_adds_their_place():
     assert [preview(text)["t"].error.reason for text in (TIMED, untyped)] == ["needs_pasted_rows"] * 2
     expiring = QUEUE.format(", PRIMARY KEY (k)").replace("url =", "ttl_s = 5, url =")
     assert preview(expiring, samples={"t": ROWS})["t"].error.fix.startswith("Choose the event time")
+
+
+SHOPS = "CREATE TABLE t (shop TEXT, qty INT, ts TIMESTAMP) WITH (connector = 'file', path = 'shops.csv');\n"
+
+
+@pytest.fixture
+def shops(folder):
+    (folder / "shops.csv").write_text("shop,qty,ts\nnorth,2,2025-01-01 00:00:10\nsouth,5,2025-01-01 00:00:20\n")
+
+
+def test_a_table_that_exists_with_other_columns_is_named_and_left_alone(folder, shops):
+    text = f"""{SHOPS}CREATE TABLE output WITH (connector = 'sqlite', url = 'sqlite:///{folder}/out.db');
+        INSERT INTO output SELECT shop, qty FROM t;"""
+    assert not preview(text, checks_tables=True)["output"].table_warning
+    assert not (folder / "out.db").exists()
+    with closing(sqlite3.connect(folder / "out.db")) as database:
+        database.execute("CREATE TABLE output (name TEXT, qty INT, seen INT DEFAULT 0)")
+    warning = preview(text, checks_tables=True)["output"].table_warning
+    assert "it lacks shop, and this flow does not write its name. " in warning
+    assert not preview(text.replace("SELECT shop,", "SELECT shop AS name,"), checks_tables=True)["output"].table_warning
+
+
+def test_a_dollar_name_in_a_form_is_a_parameter(shops):
+    text = f"{SHOPS}CREATE VIEW few AS SELECT * FROM t WHERE shop = '$shop';"
+    assert preview(text)["few"].count == 0
+    condition = {"column": "shop", "test": "is", "value": "$Shop", "family": "text"}
+    text, _ = Fill("few", {"conditions": [condition]}).apply(Flow(text))
+    text, _ = Fill("t", {"option.path": "$File"}).apply(Flow(text))
+    assert Flow(text).steps["t"].form[1]["option.path"] == "$File"
+    assert Flow(text).steps["few"].form[1]["conditions"][0]["value"] == "$Shop"
+    assert preview(text, parameters={"File": "shops.csv", "Shop": "south"})["few"].count == 1
+
+
+def test_a_mistake_is_blamed_on_its_own_field(folder, shops, monkeypatch):
+    window = "CREATE VIEW w AS SELECT window_start, count(*) AS n FROM TUMBLE(t, ts, INTERVAL 0 MINUTE) GROUP BY ALL;"
+    assert preview(SHOPS + window)["w"].error.field == "size"
+    assert preview(SHOPS.replace("qty", "qyt"))["t"].error.field == "columns"
+    assert preview(SHOPS.replace("shops.csv", "shop.csv"))["t"].error.field == "option.path"
+    (folder / "misspelled.py").write_text("def loud(value: str) -> str:\n    return valeu.upper()\n")
+    monkeypatch.syspath_prepend(folder)
+    python = "CREATE FUNCTION loud AS 'misspelled.loud' LANGUAGE PYTHON;\n"
+    python += "CREATE VIEW p AS SELECT *, loud(shop) AS name FROM t;"
+    assert "Did you mean 'value'" in preview(SHOPS + python)["p"].error.fix

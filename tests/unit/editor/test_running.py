@@ -1,6 +1,6 @@
 """How a text differs from the one that runs."""
 
-from rainband.editor.running import NEW_PLACE, differences
+from rainband.editor.running import NEW_PLACE, differences, with_values
 
 RUNNING = """SET parallelism = 1;
 CREATE TABLE a WITH (connector = 'file', path = 'a.csv');
@@ -31,3 +31,13 @@ def test_another_key_for_the_same_table_is_noted_and_so_is_another_table():
     notes = [differences(sink.format("a, b", ""), sink.format(*change))[0].note for change in changes]
     assert [note.partition(", even")[0] for note in notes] == ["Its table keeps the key (a, b)", "", NEW_PLACE]
     assert differences(sink.format("a", ""), sink.format("a", ", table = 'o'"))[0].note == ""
+
+
+def test_another_value_of_a_parameter_is_a_change_of_its_step():
+    text = (
+        "CREATE TABLE o WITH (connector = 'sqlite', url = 'sqlite:///o.db', table = $to); INSERT INTO o SELECT '$to';"
+    )
+    running = with_values(text, {"to": "it's"})
+    assert "table = 'it''s'); INSERT INTO o SELECT '$to'" in running
+    (change,) = differences(running, with_values(text, {"to": "other"}))
+    assert (change.name, change.note) == ("o", NEW_PLACE)

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from rainband.cli.main import run
 from rainband.clock import VirtualClock
 from rainband.errors import NotAllowed, Refused, UsageError
 from rainband.ui.access import Caller, Person, Role, TokenWanted, identify
@@ -66,3 +67,13 @@ def test_only_the_token_of_a_proxy_names_a_person(tmp_path: Path, host: str) -> 
         caller(proxy, "")
     with pytest.raises(UsageError, match="not a valid header name"):
         tokens.create("other", Role.READ, user_header="X-User: anna")
+
+
+def test_a_new_token_comes_with_a_link_if_a_browser_can_use_it(tmp_path, capsys):
+    create = ["token", "create", "-c", f"ui.tokens.file={tmp_path}/tokens.json", "-c", "ui.port=7000"]
+    assert run(create) == 0
+    token, notes = capsys.readouterr()
+    assert f"open http://127.0.0.1:7000/#token={token.strip()}\n" in notes
+    assert "read-only" in notes
+    assert run([*create, "--role", "query"]) == 0
+    assert "#token" not in capsys.readouterr().err
