@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import math
 import os
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from rainband.cli.text.output import one_line, print_note
-from rainband.errors import UsageError
+from rainband.errors import RainbandError, UsageError
 
 if TYPE_CHECKING:
     from rainband.config.settings import Config
@@ -39,14 +41,24 @@ def embedded_cluster(config: Config, supervisors: int, slots: int | None, verbos
     )
 
 
-def make_drpc_server(config: Config, as_json: bool) -> DRPCServer | None:
-    """The server for served functions, not started yet. None if the settings name one that this process cannot be."""
+@contextlib.contextmanager
+def served_calls(config: Config, as_json: bool) -> Iterator[DRPCServer | None]:
+    """Run the server for served functions inside this block. Yields None if the settings name one that runs elsewhere.
+
+    If it cannot start, this prints why and yields None too. The cluster runs anyway.
+    """
     from rainband.drpc.embedded import SERVERS, StandbyServer, take_named_address
 
     def announce(address: str) -> None:
         print_note(json.dumps({"drpc": address}) if as_json else f"calls       {address}/drpc/FUNCTION")
 
-    return take_named_address(config) if SERVERS in config.explicit else StandbyServer(config, announce)
+    try:
+        server = take_named_address(config) if SERVERS in config.explicit else StandbyServer(config, announce)
+    except RainbandError as error:
+        server = None
+        print_note(f"there is no DRPC server: {error}")
+    with server or contextlib.nullcontext():
+        yield server
 
 
 def shared_ports(config: Config, supervisors: int, slots: int | None) -> tuple[int, tuple[int, ...]]:

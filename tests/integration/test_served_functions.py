@@ -101,7 +101,8 @@ def test_up_serves_and_submit_and_monitor_show_it(tmp_path):
         wait(lambda: post(read, REQUEST) == (200, 101))
         tokens = [reader.run(f"rainband token create --role {role}").stdout.strip() for role in ("read", "call")]
         assert [post(change, REQUEST, token)[0] for token in ("", *tokens)] == [401, 403, 200]
-        wait(lambda: re.search(r"^spend +\S+ +1 +0 +0 +0 ", reader.run("rainband monitor cards --once").stdout, re.M))
+        monitor = "rainband monitor cards --timeout 0.5"
+        wait(lambda: re.search(r"^spend +\S+ +1 +0 +0 +0 ", reader.run(monitor).stdout, re.M))
 
 
 def test_a_state_query_does_not_wait_behind_another_thread():

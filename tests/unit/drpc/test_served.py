@@ -160,6 +160,37 @@ def test_a_stream_computes_the_key_of_a_request_and_previews_its_waiting_rows():
         assert [job.call("count", Payment(card, 3)) for card in (27, 27, 8)] == [3, 3, 1]
 
 
+@pytest.mark.slow
+def test_a_running_stream_gains_and_loses_a_function():
+    def build_stream(*serves):
+        builder = StreamBuilder("cards")
+        cards = builder.source(payments(), name="payments").key_by("card")
+        cards.map_with_state(count, 0, serves=serves, name="card")
+        return builder.create_topology()
+
+    with drive_topology(build_stream()) as job:
+        job.send("payments", {"card": 7, "at": 1})
+        job.deploy(build_stream(serve(count, name="change", once="id")))
+        assert job.call("change", FIRST) == 2
+        job.deploy(build_stream(serve(count)), drop_state=["card._answers_of_change"])
+        assert job.call("count", FIRST) == 3
+
+
+def test_rolling_checks_the_key_and_the_values_of_a_request():
+    def total(row):
+        return row["total"]
+
+    builder = StreamBuilder("cards")
+    cards = builder.source(payments(outputs=["card", "at", "cents"]), name="payments").key_by("card")
+    cards.rolling({600: {"total": ("cents", "sum")}}, lateness_s=5, serves=[serve(total)])
+    with drive_topology(builder.create_topology()) as job:
+        job.send("payments", {"card": 7, "at": 1, "cents": 1}, {"card": 7, "at": 100, "cents": 2})
+        assert job.call("total", {"card": 7, "cents": 4}) == 7
+        for request, problem in ({"card": "7", "cents": 4}, "is a string"), ({"card": 7, "cents": "x"}, "invalid"):
+            with pytest.raises(UsageError, match=problem):
+                job.call("total", request)
+
+
 def test_a_pause_stops_only_changes():
     with drive_topology(build()) as job:
         job.deactivate()

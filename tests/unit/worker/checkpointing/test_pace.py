@@ -2,9 +2,11 @@
 
 import pytest
 
-from rainband import ReliableSpout, Sink, TopologyBuilder
+from rainband import ReliableSpout, Sink, State, StatefulBolt, TopologyBuilder
+from rainband.drpc import serve
 from rainband.local import LocalCluster
 from rainband.sinks import FileSink, KafkaSink, MongoSink, PrintSink, RedisSink, SqlSink
+from rainband.worker.bolts.served_calls import IncomingCall
 from rainband.worker.checkpointing.pace import Offer, WorkerPace
 
 SECONDS = 2
@@ -108,6 +110,33 @@ def test_rows_that_are_written_at_least_once_wait_for_no_checkpoint(like_real_ti
 @pytest.mark.slow
 def test_the_pace_drops_under_a_backlog(like_real_time):
     assert checkpoints_per_s([Cheap()], Trickle(rows=2, has_backlog=True)) == 1
+
+
+class Reserving(StatefulBolt):
+    reserved = State(0)
+
+    def execute(self, tup):
+        pass
+
+    @serve(once="id")
+    def reserve(self, request):
+        self.reserved += 1
+
+
+@pytest.mark.slow
+def test_an_answer_gets_the_fast_pace_even_under_a_backlog(like_real_time):
+    builder = TopologyBuilder("paced")
+    builder.set_spout("rows", Trickle(rows=2, has_backlog=True))
+    builder.set_bolt("reserving", Reserving()).global_grouping("rows")
+    with LocalCluster(virtual_clock=True, check_values=False) as cluster:
+        cluster.submit(builder.create_topology())
+        cluster.advance(1.6)
+        (worker,), answers = cluster.do(lambda engine: engine.running_workers()), []
+        for number in range(5):
+            call = IncomingCall("reserve", 0, f'{{"id": {number}}}', 0.0, 1e12, lambda *reply: answers.append(reply))
+            worker.calls.arrived.append(call)
+            cluster.advance(0.15)
+            assert answers == [("result", "null")] * (number + 1)
 
 
 @pytest.mark.parametrize(
