@@ -40,7 +40,7 @@ def test_the_table_of_speed_has_the_stored_results():
     cells = [results["everyday"]["rounds"]["words"][engine] for engine in ("streams", "pathway", "loop")]
     cells += [results["whole-jobs"]["orders"][engine] for engine in ("rainband", "pathway", "loop")]
     cells += [results["whole-jobs"]["csv"][engine] for engine in ("rainband", "loop")]
-    figures = re.findall(r"\| ([\d.]+) \(([\d.]+)–([\d.]+)\)", README.replace(",", ""))
+    figures = re.findall(r"\| ([\d.]+) \(([\d.]+)–([\d.]+)\) ", README.replace(",", ""))
     shown = [float(figure) for cell in figures for figure in cell]
     expected = [pick(rounds) for rounds in cells for pick in (median, min, max)]
     assert shown == pytest.approx(expected, rel=0.005, abs=0.005)
