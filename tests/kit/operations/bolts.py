@@ -5,9 +5,8 @@ from rainband import Bolt, InPlaceState, LatestJoinBolt, ListState, MailboxBolt,
 from rainband.drpc import serve
 
 
-def check_row(row):
-    """Fail for some rows, and for half of those of the key that is edited."""
-    if row["n"] % (2 if row["k"] == OTHER_KEY else 7) == 0:
+def check_row(row, every=7):
+    if row["n"] % every == 0:
         raise ValueError(f"row {row['n']} is bad")
 
 
@@ -36,7 +35,7 @@ class Ledger(StatefulBolt):
         self.recent.append(number)
         self.remainders[number % 3] = number
         distinct = self.numbers.apply(number % 10)
-        check_row(tup)
+        check_row(tup, every=2 if tup["k"] == OTHER_KEY else 7)  # the key that is erased has many letters
         self.emit([tup["k"], number, self.total, list(self.recent), sorted(self.remainders.items()), distinct])
 
 

@@ -34,6 +34,7 @@ class Job:
     has_late_rows: bool = True
     first_tasks: int = 2
     operations = tuple(OPERATIONS)
+    sorted_feature = "ledger"
 
     @property
     def features(self):
@@ -72,6 +73,7 @@ class ScriptJob:
     has_late_rows = True
     first_tasks = 1
     operations = tuple(name for name in OPERATIONS if name not in ("edit_key", "reset_step"))
+    sorted_feature = "versions"
     served = ()
     build_topology = staticmethod(scripts.build_topology)
 

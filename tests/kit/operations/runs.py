@@ -44,6 +44,8 @@ class Run:
     def go_through(self, operations):
         """Apply one operation in each round, at a random moment after new rows. None stands for no operation."""
         self.settle()
+        # Rows that are retried hold the watermark back, and no row is late until it has moved.
+        assert self.wait_for(lambda: self.read_results()[self.job.sorted_feature]), self.describe_errors()
         self.site.pause(QUIET_S)  # the histories finish, and all watermarks are saved
         for index, name in enumerate(operations):
             self.call_functions(index)
@@ -66,8 +68,11 @@ class Run:
     def settle(self):
         """Wait until the job has written all rows so far, and so has checkpointed them."""
         expected = set(map(str, self.systems.numbers))
-        has_read = self.wait_for(lambda: expected <= set(self.job.read_results(self.systems.folder)["echo"]))
+        has_read = self.wait_for(lambda: expected <= set(self.read_results()["echo"]))
         assert has_read, f"the job is stuck at portion {self.systems.published}: {self.describe_errors()}"
+
+    def read_results(self):
+        return self.job.read_results(self.systems.folder)
 
     def describe_errors(self):
         errors = [f"{error.component}: {error.error}" for error in self.running.errors()]
@@ -82,7 +87,7 @@ class Run:
 
     def read_outcome(self):
         outcome = defaultdict(Counter, self.answers)
-        for name, texts in self.job.read_results(self.systems.folder).items():
+        for name, texts in self.read_results().items():
             outcome[f"results of {name}"].update(texts)
         for kind, is_late in ("dead letters", False), ("late rows", True):
             for letter in self.running.dead_letters(late=is_late).letters:
