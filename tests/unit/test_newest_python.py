@@ -9,7 +9,7 @@ from decimal import Decimal
 
 import pytest
 
-from rainband import ValueRefused, drive_topology, run_topology
+from rainband import LocalCluster, ValueRefused, drive_topology
 from rainband.fingerprints.constants import makings_of
 from rainband.fingerprints.keys import fingerprint_function
 from rainband.formats import Decoder, Fields, Json, text_of
@@ -80,8 +80,10 @@ def test_a_frozen_dict_is_a_row_and_a_value_for_sinks(tmp_path):
     builder = StreamBuilder("rows")
     rows = builder.source([frozendict(id=1, tags=frozendict(b=2, a=1))])
     rows.map(lambda row: row | {"seen": True}).write(FileSink(tmp_path, format=Json()))
-    run_topology(builder.create_topology(), real=["*"])
-    (file,) = tmp_path.rglob("*.json*")
+    with LocalCluster(virtual_clock=True) as cluster:
+        cluster.submit(builder.create_topology())
+        cluster.advance(5)
+    (file,) = tmp_path.rglob("*.jsonl")
     assert json.loads(file.read_text()) == {"id": 1, "tags": {"a": 1, "b": 2}, "seen": True}
     assert text_of(frozendict(b=2, a=1)) == text_of(frozendict(a=1, b=2))
 
