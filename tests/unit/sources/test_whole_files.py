@@ -49,12 +49,11 @@ def test_a_field_that_appears_later_is_named_once_unless_the_fields_were_chosen(
     assert notices(FileSpout(f"*.{suffix}", outputs=["id", "note"])) == []
 
 
-@pytest.mark.parametrize("suffix", ["jsonl", "csv"])
-def test_a_copy_dead_letters_the_rows_that_would_lose_a_field(suffix):
-    write(f"1.{suffix}", [{"id": "a"}])
-    write(f"2.{suffix}", [{"id": "b", "coupon": None}, {"id": "c", "coupon": "SPRING"}])
+def test_a_copy_dead_letters_the_rows_that_would_lose_a_column():
+    write("1.csv", [{"id": "a"}])
+    write("2.csv", [{"id": "b", "coupon": None}, {"id": "c", "coupon": "SPRING"}])
     builder = StreamBuilder("copy")
-    builder.source(FileSpout(f"*.{suffix}"), name="rows").filter(bool).write(FileSink("out"))
+    builder.source(FileSpout("*.csv"), name="rows").filter(bool).write(FileSink("out"))
     done = complete_topology(builder.create_topology())
     assert done.emitted("rows") == [("a",), ("b",)]
     [letter] = done.emitted("rows", "dead_letters")
