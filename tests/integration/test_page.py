@@ -425,7 +425,10 @@ def test_the_delay_of_a_sink_starts_at_its_window(address, browser):
 
 
 def test_an_error_that_began_with_a_deploy_links_to_the_rollback(address, browser, cluster):
-    cluster.submit(mistaken.topology(30, corrected=True), replace=True).wait_running(timeout_s=60)
+    browser.open(address)  # or the page would ask for a topology that is gone
+    # An earlier test's version had the same error, which would still count as routine.
+    cluster.submit(mistaken.topology(30, corrected=True), replace=True).kill(wait_s=0, drop_state=True)
+    cluster.submit(mistaken.topology(30, corrected=True)).wait_until(lambda now: now.acked == 30, timeout_s=60)
     cluster.submit(mistaken.topology(60), replace=True, config={"app.endpoint": "<b>new"})
     browser.open(f"{address}#/topology/mistaken/")
     browser.until_text("began with the last deploy: ValueError")
