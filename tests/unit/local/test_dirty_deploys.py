@@ -203,12 +203,17 @@ def test_advice_names_the_window_and_not_the_step_that_aggregates_for_it(cluster
 @pytest.mark.parametrize(("every", "verdict"), [(100, "degraded"), (1, "failing")])
 def test_the_late_rows_of_a_query_are_a_share_of_the_rows_read(cluster, tmp_path, every, verdict):
     times = [1e9 + n / 100 - (600 if n and n % every == 0 else 0) for n in range(2001)]
-    (tmp_path / "in.jsonl").write_text("".join(json.dumps({"seconds": at}) + "\n" for at in times))
+    first, *others = [json.dumps({"seconds": at}) + "\n" for at in times]
+    (tmp_path / "in.jsonl").write_text(first)  # alone, because in a backlog the others would outvote it
     script = f"""
     CREATE TABLE orders (seconds DOUBLE, placed AS to_timestamp(seconds), WATERMARK FOR placed AS placed)
-    WITH (connector = 'file', path = '{tmp_path}/in.jsonl');
+    WITH (connector = 'file', path = '{tmp_path}/in.jsonl', follow = true);
     SELECT window_start, count(*) AS orders FROM TUMBLE(orders, placed, INTERVAL 1 MINUTE) GROUP BY ALL;
     """
-    now = cluster.submit(Query(script).topology()).wait_until(lambda now: now.late == 2000 // every, 60)
+    running = cluster.submit(Query(script).topology())
+    running.wait_until(lambda now: now.emitted > 0, 60)
+    with (tmp_path / "in.jsonl").open("a") as file:
+        file.writelines(others)
+    now = running.wait_until(lambda now: now.late == 2000 // every, 60)
     (finding,) = now.health.findings
     assert (finding.kind, finding.verdict, finding.share) == ("late_rows", verdict, pytest.approx(1 / every, rel=0.01))
