@@ -49,7 +49,8 @@ class Caller:
         self.count += 1
         card, url = f"card-{self.count % CARDS}", urlsplit(self.server.address)
         body = json.dumps({"card": card, "id": self.count})
-        reader, writer = self.idle.pop() if self.idle else await asyncio.open_connection(url.hostname, url.port)
+        # The oldest comes first, or the server would close it for being idle.
+        reader, writer = self.idle.pop(0) if self.idle else await asyncio.open_connection(url.hostname, url.port)
         head = f"POST /drpc/{function} HTTP/1.1\r\nhost: {url.netloc}\r\nauthorization: Bearer {self.server.token}"
         writer.write(f"{head}\r\ncontent-length: {len(body)}\r\n\r\n{body}".encode())
         headers = await reader.readuntil(b"\r\n\r\n")
