@@ -77,7 +77,7 @@ def describe_start(topology: Topology, state: Path) -> tuple[str, list[str]]:
     spouts = [name for name, component in topology.plan.components.items() if component.kind == "spout"]
     again = [name for name in spouts if not can_seek(topology.components[name])]
     again = [name for name in again if not getattr(topology.components[name], "delivery_guarantee", "")]
-    repeats = [f"spout {name} has no position(), so it starts over, or stays finished if it has finished" for name in again]
+    repeats = [f"spout {name} has no position(), so it starts over, unless it has finished" for name in again]
     return f"{topology.name} continues from {state}", repeats
 
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from rainband.errors import did_you_mean
+from rainband.errors import UsageError, did_you_mean
 from rainband.topology.declared import Declaration
 from rainband.topology.plan import Plan
-from rainband.topology.rules.succession import find_held_bolts, list_histories
+from rainband.topology.rules.succession import find_held_bolts, is_history, list_histories
 from rainband.topology.source_traits import CHANGES_ONLY, describe_source
 
 
@@ -43,6 +43,17 @@ def find_succession_problems(declaration: Declaration, plan: Plan) -> Iterator[s
         elif spout.start == CHANGES_ONLY and "slot" not in spout.reads:
             fix = "Take a snapshot, or in PostgreSQL name a slot that exists"
             yield f"{subject}, so it would skip the changes that are made while it waits. {fix}"
+
+
+def find_missing_inputs(declaration: Declaration, plan: Plan) -> Iterator[str]:
+    """Yield a problem for each spout that has nothing to read. A history may have finished, and lost its archive."""
+    for declared in declaration.components:
+        spout = declared.snapshot.original
+        if hasattr(spout, "_check_input") and not is_history(plan, declared.id):
+            try:
+                spout._check_input()
+            except UsageError as error:
+                yield f"spout '{declared.id}': {error.message}. {error.fix}"
 
 
 def warn_of_held_windows(plan: Plan) -> Iterator[str]:

@@ -5,7 +5,7 @@ import shutil
 import pytest
 
 from kit.appended import ROWS, Appended
-from rainband import LocalCluster, Refused, ReliableSpout, Spout, complete_topology, run_topology
+from rainband import LocalCluster, Refused, ReliableSpout, Spout, UsageError, complete_topology, run_topology
 from rainband.sources import FileSpout, IterableSpout
 from rainband.streams import Latest, StreamBuilder
 
@@ -135,11 +135,12 @@ class Limit(Seed):
 def test_a_finished_history_is_opened_only_for_a_replay(cluster, tmp_path):
     (archive := tmp_path / "archive").mkdir()
     (archive / "old.jsonl").write_text('{"item": "tea"}\nnot JSON\n')
-    history = FileSpout(archive, outputs=["item"], check=False)
-    running = cluster.submit(build(history, after="seed"))
+    running = cluster.submit(build(FileSpout(archive, outputs=["item"]), after="seed"))
     assert count_tea(cluster, running) == 1
     shutil.rmtree(archive)
-    running = cluster.submit(build(history, after="seed"), replace=True)
+    with pytest.raises(UsageError, match="no file matches"):
+        cluster.submit(build(FileSpout(archive, outputs=["item"])), replace=True)
+    running = cluster.submit(build(FileSpout(archive, outputs=["item"]), after="seed"), replace=True)
     ROWS["live"].append(["tea"])
     assert count_tea(cluster, running) == 2
     assert not running.errors()

@@ -21,6 +21,8 @@ from rainband.checkpoints.source_changes import covers_start
 from rainband.sinks import PrintSink
 from rainband.sources import KafkaSpout
 from rainband.streams import StreamBuilder
+from rainband.worker.checkpointing.edited_keys import RowKeys
+from rainband.worker.letters.letter import Letter
 
 CONFIG = {"topology.workers": 2, "topology.spout.wait.ms": 500}
 WORLD = {}
@@ -234,3 +236,9 @@ def test_a_letter_behind_an_inserted_step_is_replayed_exported_and_erased(insert
         assert job.replay_dead_letters().replayed == 1
         job.advance(5)
         assert job.state("total", "tea") == {"state": 3}
+
+
+def test_the_key_of_a_late_row_is_found_behind_an_inserted_step():
+    plan = build_totals(lambda orders: orders.map(repair)).plan
+    late_row = Letter("orders", "default", ("item", "cents"), ("tea", 1), "late", late_by_s=1.0)
+    assert RowKeys(plan, plan.components["total"]).find_in_letter(late_row) == "tea"
