@@ -53,6 +53,7 @@ def spell(value: object) -> str:
 
 
 def unite(one: Digests, other: Digests) -> Digests:
+    """Return the union. A single value joins its chunk if that has room, and otherwise all chunks are made anew."""
     if len(other) == 1 and len(other[0]) == DIGEST_BYTES:
         place = choose_chunk(other[0], len(one))
         if other[0] in one[place]:
