@@ -259,6 +259,5 @@ class BucketContract:
         with reading(spout) as first:
             first.take(10)
         store.files.pipe_file(f"{url}/a.jsonl", encode_rows(range(100, 200)))
-        with reading(spout, first.reader.position) as second:
-            assert second.read() == []
-            assert [gap.holds for gap in second.errors] == [True]
+        with reading(spout, first.reader.position) as second, pytest.raises(Impasse, match="written anew"):
+            second.read()
