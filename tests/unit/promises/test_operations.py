@@ -1,6 +1,5 @@
 """A routine operation changes no result, dead letter or late row. See `kit.operations`."""
 
-import gc
 import os
 from contextlib import closing
 
@@ -11,8 +10,6 @@ from kit.operations.actions import OPERATIONS
 from kit.operations.catalog import JOBS
 from kit.operations.runs import Run, draw_operations, find_differences
 from kit.operations.sites import VirtualSite
-from kit.operations.systems import append_lines, make_bulk
-from rainband.worker.bolts.taken_rows import KeyedRows
 
 # The jobs whose sources make the operations differ most. In CI, each other job has three operations.
 THOROUGH = ("histories", "seeded")
@@ -62,13 +59,12 @@ def test_each_job_and_operation_is_in_a_case():
 def test_keyed_steps_take_their_shortcuts(tmp_path):
     with closing(VirtualSite(seed=1)) as site:
         run = Run(JOBS["shortcuts"], site, tmp_path, seed=1)
-        for _ in range(8):
+        for _ in range(12):
             run.systems.grow()
             site.pause(0.5)
-        append_lines(tmp_path / "bulk" / "p0", make_bulk(9)[1])
-        site.pause(0.5)
-        takers = [value for value in gc.get_objects() if type(value) is KeyedRows]
-        absorbing = {reader.emitter.component for taker in takers for reader in taker.absorbing if reader}
+        workers = site.cluster.do(lambda engine: engine.running_workers())
+        bolts = [bolt for worker in workers for bolt in worker.wiring.stateful.values()]
+        absorbing = {bolt.emitter.component for bolt in bolts if bolt.stats.absorbed}
     assert absorbing >= {"fields_agg-2", "fields_min_by-2", "fields_final_max_by-2"}
 
 
