@@ -78,3 +78,33 @@ def test_no_row_is_lost_or_repeated(seed, monkeypatch):
         assert list_dead() == [n for n in rows if n % 2]
         assert running.dead_letters().kept == len(list_dead()) > running.dead_letters().evicted > 0
         assert [running.state("keep", n) for n in rows if n % 2 == 0] == [{"seen": 1}] * (len(rows) - len(list_dead()))
+
+
+@pytest.mark.parametrize("seed", range(40 if LONG else 1))
+def test_overflowed_letters_follow_random_operations(seed):
+    def build():
+        builder = TopologyBuilder("job", config={"topology.workers": 2, "topology.dead.letters.max.bytes": 1000})
+        builder.set_spout("log", SourceSpout(Log(), outputs=["n"]))
+        builder.set_bolt("keep", KeepEven(), random.randint(1, 3)).fields_grouping("log", ["n"])
+        return builder.create_topology()
+
+    random = Random(seed)
+    LOG.clear()
+    with LocalCluster(virtual_clock=True, seed=seed) as cluster:
+        running = cluster.submit(build())
+        operations = [
+            lambda: cluster.kill_worker("keep"),
+            lambda: cluster.submit(build(), replace=True),
+            lambda: running.rebalance(parallelism={"keep": random.randint(1, 3)}),
+            lambda: (running.kill(), running.rollback()),
+        ]
+        for operate in random.sample(operations * 2, 8):
+            running.wait_running(60)
+            LOG.extend(range(len(LOG), len(LOG) + 30))
+            cluster.advance(random.uniform(0.05, 2.5))
+            operate()
+            cluster.advance(5)
+        cluster.advance(10)
+        stored = running.dead_letters()
+        assert sorted(letter.values["n"] for letter in stored.letters) == LOG[1::2]
+        assert stored.kept == len(stored.letters) > stored.evicted > 0
