@@ -71,7 +71,7 @@ def test_no_row_is_lost_or_repeated(seed, monkeypatch):
         feed_and_kill(5)
         assert running.failure()
         assert list_dead() == before_gap
-        running.activate()
+        running.activate(accept_gaps=True)
         cluster.advance(5)
         feed_and_kill(8)
         rows = [n for n in LOG if n is not None]
