@@ -174,7 +174,7 @@ class Trial:
         function = next((one for one in self.script.functions if one.name == step.form[1]["_function"]), None)
         if function is None or not (undefined := re.search(r"name '(\w+)' is not defined", reason)):
             return ""
-        hint = did_you_mean(undefined[1], inspect.signature(function.call).parameters)
+        hint = did_you_mean(undefined[1], read_signature(function.call).parameters)
         return hint or f"Define or import {undefined[1]} in the Python code of {function.name}"
 
     def _inputs_of(self, step: Step) -> Inputs:
