@@ -197,7 +197,8 @@ def test_masking_the_right_key_masks_the_key_of_the_join():
 
 
 @pytest.mark.slow
-def test_state_letters_and_waiting_rows_of_the_previous_release_continue(previous_release, tmp_path):
+@pytest.mark.parametrize("previous_release", ["845a1d74"], indirect=True)  # the last whose joins had key_by bolts
+def test_state_letters_and_waiting_rows_of_an_earlier_release_continue(previous_release, tmp_path):
     script = [sys.executable, Path(__file__).with_name("stalled_join.py"), tmp_path]
     stalled = json.loads(subprocess.check_output([*previous_release.prefix, *script, "stall"], cwd=tmp_path))
     assert set(stalled["letters"]) == {"key_by", "pairs"}
