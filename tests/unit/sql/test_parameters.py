@@ -6,7 +6,9 @@ import re
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, time, timedelta, timezone
 from decimal import Decimal
+from io import BytesIO
 from uuid import UUID
+from zipfile import ZipFile
 
 import pytest
 
@@ -15,6 +17,7 @@ from rainband.cli.targets import load_target
 from rainband.editor.flow import Flow
 from rainband.editor.previews import Previewer
 from rainband.editor.records import PreviewOrder
+from rainband.packaging.bundle import SCRIPT_PARAMETERS, build_bundle
 from rainband.sources import KafkaSpout
 from rainband.sql import Query
 from rainband.sql.database import connect
@@ -231,3 +234,9 @@ def test_a_window_takes_its_size_and_zone_from_parameters_but_not_from_a_column(
     assert "Asia/Tokyo" in str(Query(text.format("$zone"), parameters={"days": 1, "zone": "Asia/Tokyo"}).explain())
     with pytest.raises(UsageError, match="time zone and the offset of TUMBLE must be constants, but tz is not"):
         Query(text.format("tz"), parameters={"days": 1})
+
+
+def test_values_that_json_lacks_are_uploaded_as_text(tmp_path):
+    query = Query("SELECT $day AS day, $vat AS vat", parameters={"day": date(2026, 3, 2), "vat": Decimal("1.19")})
+    with ZipFile(BytesIO(build_bundle(query.topology(), tmp_path))) as bundle:
+        assert json.loads(bundle.read(SCRIPT_PARAMETERS)) == {"day": "2026-03-02", "vat": "1.19"}
