@@ -24,11 +24,17 @@ def with_other_fields(row: tuple[Any, ...], others: dict[str, Any]) -> tuple[Any
     return with_remainder(row, HEADER + encode_rows([(others,)])) if others else row
 
 
+def has_other_fields(tup: Tuple) -> bool:
+    """Whether its record has fields that its stream lacks."""
+    remainder = tup._remainder
+    return type(remainder) is bytes and remainder.startswith(HEADER_START)
+
+
 def make_whole_record(tup: Tuple) -> Tuple:
     """Return a standalone tuple that also has the other fields of `tup`, or `tup` itself if it has none."""
-    remainder = tup._remainder
-    if type(remainder) is not bytes or not remainder.startswith(HEADER_START):
+    if not has_other_fields(tup):
         return tup
+    remainder: Any = tup._remainder
     ((others,),) = decode_rows(remainder.partition(b"\0")[2])
     record = tup.as_dict()
     for name, value in others.items():
@@ -39,7 +45,7 @@ def make_whole_record(tup: Tuple) -> Tuple:
 
 def make_whole_records(tups: Sequence[Tuple], copy: Callable[[Any], Any] | None = None) -> Any:
     """Return the whole record of each tuple for a sink, or what `copy` makes of those."""
-    records = [tup if tup._remainder is None else make_whole_record(tup) for tup in tups]
+    records = [make_whole_record(tup) for tup in tups]
     return records if copy is None else copy(records)
 
 

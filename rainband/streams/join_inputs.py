@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from rainband.joins.key_types import bare
 from rainband.joins.operator import KEPT_ROW, JoinOperator
+from rainband.messaging.other_fields import has_other_fields
 from rainband.streams.elements import PAIR, packed
 from rainband.streams.links import Chain, Reader, interned
 from rainband.streams.program import DirectSide
@@ -47,9 +48,12 @@ class SideReader:
         self.stream = side.stream
         self.key_fields = interned(side.key_fields)
         self.reader = Reader(side.inlet)
-        is_changed = side.inlet.converter is not None or side.inlet.model is not None or side.inlet.has_other_fields
-        self.has_tuples = side.inlet.of is Tuple and not is_changed
+        self.has_tuples = side.inlet.of is Tuple and side.inlet.converter is None and side.inlet.model is None
         self.keyed_source: Source | None = None
+
+    def is_element(self, tup: Tuple) -> bool:
+        """Whether the tuple is its own element."""
+        return self.has_tuples and not has_other_fields(tup)
 
     def read_key(self, tup: Tuple) -> Any:
         """Raises KeyError for a tuple of another source."""
@@ -125,7 +129,7 @@ class IntervalOperator(JoinOperator):
 
     def receive(self, tup: Tuple) -> None:
         reader = self.join_inputs.find_reader(tup)
-        super().receive(tup if reader is None or reader.has_tuples else reader.add_key(tup))
+        super().receive(tup if reader is None or reader.is_element(tup) else reader.add_key(tup))
 
     def report_pair(self, left: Tuple, right: Tuple) -> None:
         chain: Chain = self.bolt.chain

@@ -11,10 +11,11 @@ from msgspec import UNSET
 from rainband import LocalCluster, TopologyBuilder, Tuple
 from rainband.checkpoints.files import INPUTS, encode_record, read_chain
 from rainband.checkpoints.pieces import END
+from rainband.messaging.other_fields import with_other_fields
 from rainband.sinks import SqlSink
 from rainband.sources import IterableSpout
 from rainband.state.inputs import inputs_of
-from rainband.topology.tuples import Source
+from rainband.topology.tuples import Source, make_tuple
 from rainband.worker.batches.gathering import PACK_AT_ONCE, Gathering
 
 COUNTS, NAMES = Source("a", "default", 1, ("key", "n"), 1), Source("b", "default", 2, ("name", "key"), 2)
@@ -68,6 +69,15 @@ def test_a_row_that_sets_other_columns_replaces_none(odd):
     gathering.add(MANY)
     assert values(gathering.to_write())[-5:] == [*NEWEST, odd.values, *NEWEST]
     assert values(gathering.all_tuples()) == values([*MANY, odd, *MANY])
+
+
+def test_only_a_record_with_other_fields_is_not_replaced():
+    source = Source("a", "default", 1, ("key", "n"), 1, has_remainder=True)
+    plain = [make_tuple((*tup.values, None), source, None) for tup in MANY]
+    wider = make_tuple((1, -1, with_other_fields((), {"code": 500}).remainder), source, None)
+    gathering = Gathering(["key"])
+    gathering.add([*plain, wider, *plain])
+    assert values(gathering.to_write()) == [*NEWEST, (1, -1), *NEWEST]
 
 
 def run(sink, rows):
