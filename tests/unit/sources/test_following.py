@@ -211,9 +211,9 @@ def test_a_link_that_moves_to_a_longer_copy_continues_there(cluster, tmp_path):
 
 
 @pytest.mark.parametrize("follow", [True, False])
-def test_a_file_that_was_overwritten_meanwhile_is_a_gap(cluster, tmp_path, follow):
+def test_a_file_that_was_overwritten_meanwhile_is_a_gap_only_if_followed(cluster, tmp_path, follow):
     (path := tmp_path / "a.log").write_text("old\n")
-    topology = keeping(FileSpout(path, follow=follow), holds_at_gaps=True)
+    topology = keeping(FileSpout(path, follow=follow, rereads=not follow), holds_at_gaps=True)
     running = cluster.submit(topology)
     cluster.advance(1)
     running.kill(wait_s=0, savepoint=tmp_path / "saved")
@@ -221,11 +221,11 @@ def test_a_file_that_was_overwritten_meanwhile_is_a_gap(cluster, tmp_path, follo
     running = cluster.submit(topology, start_from=tmp_path / "saved")
     cluster.advance(2)
     assert bool(running.failure()) == follow  # a log may have grown meanwhile, whereas an export is replaced whole
-    running.activate()
+    running.activate(accept_gaps=True)
     cluster.advance(2)
     assert kept(running) == [("old",), ("all new",)]
-    assert any("a.log was replaced or truncated" in text for text in told(running))
-    assert running.statistics().components["rows"].counters["gaps"] == (2 if follow else 1)  # it was found again
+    assert any("a.log was replaced or truncated" in text for text in told(running)) == follow
+    assert running.statistics().components["rows"].counters.get("gaps", 0) == (2 if follow else 0)  # it was found again
 
 
 def append(path, data):

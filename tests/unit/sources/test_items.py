@@ -234,7 +234,7 @@ def test_a_position_inside_a_document_is_checked(file):
     position = session.reader.position
     with pytest.raises(UsageError, match="inside a document"), reading(FileSpout(path, of=Note), position):
         pass
-    with reading(FileSpout(file(message([5, 6, 7])), of=Note, format=EVENTS), position) as session:
+    with reading(FileSpout(file(message([5, 6, 7])), of=Note, format=EVENTS, rereads=True), position) as session:
         assert session.read() + session.read() == [(5, "a"), (6, "a"), (7, "a")]
         assert "was changed" in str(session.errors)
 

@@ -26,7 +26,7 @@ def test_a_component_without_a_source_has_the_defaults():
 def test_a_spout_has_the_traits_of_its_source():
     topic = KafkaSpout("orders", servers="localhost:9092", group="shop", start="committed", outputs=["n"])
     traits = SourceTraits(start="committed", confirms_rows=True, has_broker=True, division=DIVIDES)
-    assert describe_source(topic) == traits
+    assert describe_source(topic) == replace(traits, consumer_group="shop")
     feed = SocketSpout("localhost", 9999, outputs=["n"])
     forgetting = SourceTraits(confirms_rows=True, needs_prompt_acks=True, keeps_backlog=False, division=ONE_PARTITION)
     assert describe_source(feed) == forgetting
