@@ -127,7 +127,7 @@ class Scene:
     def accept(self):
         """Continue past the gap at which the job holds."""
         assert "is lost" in str(self.running.failure())
-        self.running.activate()
+        self.running.activate(accept_gaps=True)
 
     def stop(self):
         self.errors += self.running.errors()
