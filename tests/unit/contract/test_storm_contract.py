@@ -1,4 +1,4 @@
-"""The table "What state or a sink changes" in docs/start/from-storm.md, row by row, in each kind of topology.
+"""The table "What state or a sink changes" in docs/reference/programming/acking.md, in each kind of topology.
 
 tests/integration/test_storm_contract.py runs the same classes on real workers.
 """
