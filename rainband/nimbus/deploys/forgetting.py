@@ -70,8 +70,9 @@ class Forgetting:
             raise Refused(f"{name} was submitted again meanwhile", "Try again")
         if record.only_copy_of:
             raise Refused(
-                f"{name} was killed, and Nimbus has the only copy of its {record.only_copy_of}",
-                f"To keep that, first run: rainband rollback {name}. To give it up: rainband kill {name} --drop-state",
+                f"{name} was killed, and Nimbus has the only copy of its {record.only_copy_of}, "
+                "because its input cannot be replayed",
+                f"To keep that, first run: rainband rollback {name}. To delete it: rainband kill {name} --drop-state",
             )
         self._note_state(name, record.earlier)
         self._kills.drop(name)

@@ -13,7 +13,7 @@ export const killedStatus = () => h("span", { class: "status killed" }, "killed"
 
 /** When it was killed, and how to undo that. */
 export function describeKill({ name, version, killed_at: killedAt, kept_until: keptUntil, only_copy_of: onlyCopyOf }) {
-  const kept = onlyCopyOf ? `Nimbus keeps the only copy of its ${onlyCopyOf}.` : `Nimbus keeps it until ${dayAndClock(keptUntil)}.`;
+  const kept = onlyCopyOf ? `Nimbus keeps the only copy of its ${onlyCopyOf}, because its input cannot be replayed.` : `Nimbus keeps it until ${dayAndClock(keptUntil)}.`;
   return [`Version ${version} was killed at ${dayAndClock(killedAt)}. ${kept} `,
     h("a", { href: `#/versions/${encodeURIComponent(name)}/${version}` }, "Roll back to run it again"), "."];
 }

@@ -88,7 +88,7 @@ export class Rollback {
       h("p", null, `It ran from ${dayAndClock(version.started_at)} to ${dayAndClock(version.ended_at)}. ${this.undoesKill ? "It continues where it was killed." : "Another rollback undoes this one."}`),
       busy && h("p", { key: "busy", role: "status" }, busy), found && review(found), found && !withState && (!this.undoesKill || found.refused) && this.handover.view(found, this.now, !!busy),
       !this.undoesKill && choice("withState", "Restore its state", "Resume from that version's final state and source positions. Later rows are reprocessed, so sinks write their results again. Writes and deletes by later versions are not undone."),
-      withState && this.warnings(), withState && (this.force || this.losesRows) && choice("force", "Lose the rows since then", "Their source has forgotten them, so they cannot be read again."),
+      withState && this.warnings(), withState && (this.force || this.losesRows) && choice("force", "Lose the rows since then", "Their source cannot replay them."),
       choice("inactive", "Leave it paused", "No rows are read until you start it."), failed && problem(failed),
       h("details", { key: "command" }, h("summary", null, "In a terminal"), this.command()),
       h("footer", { key: "footer" }, h("button", { type: "button", onclick: () => this.ended(false) }, this.isSending ? "Close" : "Cancel"),
