@@ -174,7 +174,11 @@ def test_a_kill_does_not_give_up_the_only_copy_on_a_host_that_is_down(cluster):
     ("flags", "typed", "said"),
     [
         ([], "n\n", "Kill shop? [y/N]: shop was not killed"),
-        ([], "y\n", "only copy of its state, because its input cannot be replayed; to continue: rainband rollback shop"),
+        (
+            [],
+            "y\n",
+            "only copy of its state, because its input cannot be replayed; to continue: rainband rollback shop",
+        ),
         (["--drop-state"], "y\n", "its state and versions are deleted"),
     ],
 )
