@@ -7,8 +7,12 @@ fires after all tuples of the same time. So each result fails alone, and a later
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from datetime import date, timedelta
+from datetime import time as time_of_day
+from decimal import Decimal
 from math import isfinite
 from typing import Any, Final
+from uuid import UUID
 
 from rainband import Operator, Scope, Tuple, ValueRefused
 from rainband.errors.bad_values import BadValue
@@ -20,8 +24,10 @@ from rainband.streams.merges import larger, smaller
 from rainband.streams.operands import as_operand
 from rainband.windows.features import list_operands
 from rainband.windows.rolling import Rolling
+from rainband.windows.rolling_totals import Distinct
 
 MICROSECONDS: Final = 1e6
+TEXT_IN_JSON: Final[tuple[type, ...]] = (UUID, date, time_of_day, timedelta, Decimal, bytes)
 
 
 def copy_fields(element: Any) -> dict[str, Any]:
@@ -124,7 +130,29 @@ class RollingOperator(Operator):
         time = round(at * MICROSECONDS)
         self.rolling.load(None, time)
         try:
-            self.rolling.add(self.make_row(request, max(time, self.rolling.time)))
+            row = self.make_request_row(request, max(time, self.rolling.time))
+            self.check_distinct_values(row)
+            self.rolling.add(row)
         except BadValue as error:
             raise ValueRefused(f"the request has a missing or invalid value: {error}") from None
         return function({**copy_fields(request), **self.read_aggregates()})
+
+    def make_request_row(self, request: Any, time: int) -> tuple[Any, ...]:
+        """Raises BadValue or ValueRefused."""
+        try:
+            return self.make_row(request, time)
+        except BadValue:
+            raise
+        except Exception as error:
+            fix = "Send the fields that it reads. If it reads attributes, pass serve(of=Model)"
+            raise ValueRefused(f"an aggregated function raised {error!r:.200} for the request", fix) from None
+
+    def check_distinct_values(self, row: tuple[Any, ...]) -> None:
+        """Raises ValueRefused for text among values that JSON spells as text, because it would always count as new."""
+        for total in self.rolling.totals:
+            if isinstance(total, Distinct) and type(row[total.column]) is str and total.inline:
+                if all(isinstance(known, TEXT_IN_JSON) for known in total.inline):
+                    operand = list_operands(self.bolt.features.values())[total.column - 1]
+                    kind = type(next(iter(total.inline))).__name__
+                    problem = f"the request's {operand} is a string, but the elements have the type {kind}"
+                    raise ValueRefused(problem, "Convert the request with serve(of=Model)")

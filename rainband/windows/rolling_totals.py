@@ -16,6 +16,9 @@ from rainband.windows.paged_queue import Overflow, PagedQueue
 
 INLINE_VALUES: Final = 64  # so many distinct values are in the head of their key
 ANY_NAN: Final = ()
+# With longer numbers, a total could fail when it is read or when a value leaves it, and then no row is to blame.
+DIGITS_MAX: Final = 200
+TOO_LARGE: Final[int] = 10**DIGITS_MAX
 
 Choice = Callable[[Any, Any], Any]
 """Returns the lower or the higher of a known and a new value."""
@@ -72,8 +75,17 @@ class Sum(Total):
         return self.count, self.exact, self.decimals, self.floats, self.scaled, self.bits, self.highs, self.lows
 
     def check(self, value: Any) -> None:
-        if not (isinstance(value, (float, int)) or (isinstance(value, Decimal) and value.is_finite())):
+        if isinstance(value, float):
+            return
+        if isinstance(value, int):
+            fits = abs(value) < TOO_LARGE
+        elif isinstance(value, Decimal) and value.is_finite():
+            fits = value.adjusted() < DIGITS_MAX and int(value.as_tuple().exponent) >= -DIGITS_MAX
+        else:
             raise bad_value(TypeError(f"cannot add {value!r:.60}: convert it to a number, or filter it out"))
+        if not fits:
+            problem = f"cannot add a number with more than {DIGITS_MAX} digits before or after its point"
+            raise bad_value(ValueError(f"{problem}: round it, or filter it out"))
 
     def enter(self, value: Any, number: int) -> None:
         self.change(value, 1)

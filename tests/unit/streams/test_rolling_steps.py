@@ -5,12 +5,12 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, timezone
 from decimal import Decimal
 from enum import Enum
+from uuid import UUID
 
 import pytest
 
 from kit.payments import FEATURES, HOUR, MINUTE, START, check_features, make_payments, pay, stream_job
 from rainband import EventTime, InvalidTopology, Refused, Sliding, UsageError, drive_topology, read_state
-from rainband.checkpoints.bases import BasisComparison
 from rainband.drpc import serve
 from rainband.sinks import FileSink
 from rainband.sources import FileSpout
@@ -125,6 +125,15 @@ def test_a_key_can_be_read_and_erased(config, tmp_path):
     assert [entry.value for entry in entries if entry.name == "aggregates"] == [{"n": 1, "spent": 1}]
 
 
+@pytest.mark.parametrize("huge", [-(10**400), Decimal("1E+999999"), Decimal("1E-999999")], ids=["int", "high", "low"])
+def test_a_number_that_would_break_the_total_fails_alone(huge):
+    with drive_topology(stream_job({HOUR: {"mean": ("amount", "mean")}}), raise_errors=False) as job:
+        job.send("payments", pay(0, 0, Decimal("1.5")), pay(1, 10, huge), pay(2, 20, 2.5))
+        job.finish("payments")
+        assert [row["mean"] for row in job.written()] == [1.5, 2]
+        assert job.dead_letters().kept == 1
+
+
 def test_a_deploy_adds_features_of_the_kept_rows_at_once():
     payments = make_payments(200)
     gained = {MINUTE: {"n_1m": "count", "high_1m": ("amount", "max")}, HOUR: {"prices_1h": ("amount", "distinct")}}
@@ -163,12 +172,18 @@ def test_the_aggregates_of_a_function_can_be_added_and_renamed():
         assert (job.written()[-1]["spent"], job.written()[-1]["high"]) == (500, 300)
 
 
-def test_an_edited_function_is_reported():
-    old, new = [stream_job({HOUR: {"spent": (f, "sum")}}).plan for f in (lambda row: row["id"], lambda row: -row["id"])]
-    comparison = BasisComparison(old, new, str)
-    (meaning,) = comparison.find_other_meanings(old.components["features"], new.components["features"])
-    assert "the function for 'spent' has changed" in meaning.change
-    assert not meaning.is_certain
+def test_an_edited_function_is_refused_unless_the_user_keeps_its_earlier_values():
+    def spending(factor):
+        return stream_job({HOUR: {"spent": (lambda payment: payment["amount"] * factor, "sum")}})
+
+    with drive_topology(spending(1)) as job:
+        job.send("payments", pay(0, 0, 3), pay(1, 10, 2))
+        job.deploy(spending(1))
+        with pytest.raises(Refused, match=r"the function for 'spent' has changed.*--keep-state features"):
+            job.deploy(spending(100))
+        job.deploy(spending(100), keep_state=["features"])
+        job.finish("payments")
+        assert job.written()[-1]["spent"] == 203
 
 
 def with_history(has_history):
@@ -239,6 +254,33 @@ def test_an_invalid_request_is_refused(bad):
         with pytest.raises(UsageError, match=r"amount|ten|noon"):
             job.call("decide", bad)
         assert not job.errors()
+
+
+def test_a_request_that_an_aggregated_function_cannot_read_is_invalid():
+    with drive_topology(stream_job({HOUR: {"n": "count", "spent": (cents, "sum")}}, serves=[serve(decide)])) as job:
+        with pytest.raises(UsageError, match=r"KeyError\('amount'\).*of=Model"):
+            job.call("decide", {"card": "ann"})
+        assert not job.errors()
+
+
+@dataclass
+class Visit:
+    card: str
+    shop: UUID
+
+
+def test_text_in_a_request_is_not_counted_beside_the_value_that_it_spells():
+    def count_shops(visit):
+        return visit["shops"]
+
+    serves = [serve(count_shops), serve(count_shops, name="converted", of=Visit)]
+    with drive_topology(stream_job({HOUR: {"shops": ("shop", "distinct")}}, serves=serves)) as job:
+        job.send("payments", pay(0, 0, shop=UUID(int=1)), pay(1, 0, card="ben"))
+        request = {"card": "ann", "shop": str(UUID(int=1))}
+        with pytest.raises(UsageError, match=r"shop is a string, but .* type UUID.*of=Model"):
+            job.call("count_shops", request)
+        assert job.call("converted", request) == 1
+        assert job.call("count_shops", {**request, "card": "ben"}) == 2
 
 
 def test_a_request_is_dated_as_the_rows_of_the_source_are():
