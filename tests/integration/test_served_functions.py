@@ -112,3 +112,5 @@ def test_a_state_query_does_not_wait_behind_another_thread():
             thread.submit(reader.of_keys, [[7]]).result(30)
         with pytest.raises(NotReached, match="no Nimbus is responding"):
             reader.of_keys([[7]])
+        with client._lock, pytest.raises(NotReached, match="another thread"):
+            thread.submit(reader.scan).result(30)
