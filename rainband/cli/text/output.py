@@ -71,7 +71,8 @@ class DeployOutput:
 
         def print_warning(record: logging.LogRecord) -> bool:
             self.printed.append(record.getMessage())
-            self.warn(f"warning: {record.getMessage()}")
+            if record.getMessage() not in self.announced:
+                self.warn(f"warning: {record.getMessage()}")
             return False  # so that no handler prints it again
 
         def print_progress(record: logging.LogRecord) -> bool:

@@ -144,6 +144,17 @@ def test_an_undo_returns_to_the_earlier_state_if_the_current_one_will_not_do(has
     assert (options, went_back) == ({"with_state": True, "undoes_submit": True, "reason": ""}, True)
 
 
+def test_an_undo_never_loses_the_changes_that_calls_have_made():
+    bolt = ComponentPlan("count", "bolt", {}, (), 1, 1, 64, is_changed_by_calls=True)
+    plan = Plan("job", {"count": bolt})
+    _, went_back = undo(Deployed(plan), plan, {}, has_dropped=True)
+    assert not went_back
+    deployed = Deployed(plan, fits=False)
+    deployed.name = "job"
+    with pytest.raises(Refused, match="rainband rollback job --with-state"):
+        undo(deployed, plan, {}, has_dropped=False)
+
+
 class Count(StatefulBolt):
     rows = State(0)
 

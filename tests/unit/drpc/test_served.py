@@ -10,6 +10,7 @@ import pytest
 from rainband import (
     Bolt,
     InvalidTopology,
+    LocalCluster,
     NotReached,
     State,
     StatefulBolt,
@@ -17,12 +18,14 @@ from rainband import (
     UsageError,
     drive_topology,
 )
+from rainband.cli.text.output import DeployOutput
+from rainband.client.deploys import log
 from rainband.client.review import review_deploy
 from rainband.client.savepoints import Adjustments
 from rainband.drpc import serve
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.deploys import KeptVersion, Version
-from rainband.sources import KafkaSpout
+from rainband.sources import IterableSpout, KafkaSpout
 from rainband.streams import StreamBuilder
 from rainband.ui import prometheus
 
@@ -257,6 +260,33 @@ def test_going_back_to_older_state_warns_of_lost_changes():
     assert not warns(plan, plan, None, rollback_to=kept)
     assert warns(None, plan, Checkpoint(1, 1, (), plan=plan.encode()))
     assert not warns(None, plan, Checkpoint(1, 1, (), plan=plan.encode(), is_final=True))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_killed", [False, True])
+def test_a_program_that_rolls_back_with_state_is_warned_too(is_killed, caplog):
+    builder = TopologyBuilder("cards")
+    builder.set_spout("payments", IterableSpout([(7,)], outputs=["card"]))
+    builder.set_bolt("card", Card()).fields_grouping("payments", ["card"])
+    with LocalCluster(virtual_clock=True) as cluster:
+        running = cluster.submit(builder.create_topology())
+        running.wait_drained(60)
+        cluster.submit(builder.create_topology(), replace=True)
+        running.rollback()
+        assert "loses any changes" not in caplog.text
+        if is_killed:
+            running.kill()
+        running.rollback(1, with_state=True)
+    assert caplog.text.count("card loses any changes") == 1
+
+
+def test_a_command_does_not_repeat_the_warnings_of_its_review():
+    output = DeployOutput(as_json=True)
+    output.announced.append("reviewed")
+    with output.printing_log():
+        log.warning("reviewed")
+        log.warning("new")
+    assert output.warnings == ["warning: new"]
 
 
 @pytest.mark.slow
