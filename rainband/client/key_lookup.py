@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 from rainband.client.states import StateReader
 from rainband.errors import UsageError, did_you_mean
-from rainband.state.key_text import READINGS_MAX, Key, needs_scan, parse_word, read_form, to_json_form
+from rainband.state.key_text import READINGS_MAX, Key, freeze_form, needs_scan, parse_word, read_form, to_json_form
 from rainband.topology.plan import ComponentPlan, Plan
 
 WINDOW_START = "window_start"
@@ -86,22 +86,22 @@ def _to_seconds(start: Any) -> Any:
 def find_keys(reader: StateReader, wanted: Sequence[Sequence[Key]], *, is_strict: bool = False) -> list[Found]:
     """Look up each wanted key, given as its JSON forms. The first reading that has state counts.
 
-    One question covers all readings. Only the keys that no reading can express cost a scan.
+    Most keys are text or numbers, so the other readings are made only for those that are not found as such. Only the
+    keys that no reading can express cost a scan.
     """
     try:
-        readings = [[key for form in forms for key in _read_key(form)] for forms in wanted]
+        plain = [[freeze_form(form) for form in forms[:1] if not needs_scan(form)] for forms in wanted]
+        found = _ask_for_readings(reader, plain, is_strict)
+        missed = [at for at, answer in enumerate(found) if not answer.state]
+        others = [[key for form in wanted[at] for key in _read_key(form)][len(plain[at]) :] for at in missed]
     except RecursionError:
         raise UsageError("a key is nested too deeply") from None
-    states = iter(reader.of_keys([key for keys in readings for key in keys], is_strict=is_strict))
-    found = []
-    for keys in readings:
-        answers = [Found(key, next(states)) for key in keys]
-        found.append(next((answer for answer in answers if answer.state), Found(keys[0] if keys else None, {})))
+    if any(others):
+        for at, answer in zip(missed, _ask_for_readings(reader, others, is_strict), strict=True):
+            if answer.state:
+                found[at] = answer
     sought = [
-        (at, to_json_form(form))
-        for at, forms in enumerate(wanted)
-        for form in forms
-        if not found[at].state and needs_scan(form)
+        (at, to_json_form(form)) for at in missed for form in wanted[at] if not found[at].state and needs_scan(form)
     ]
     for key, state in reader.scan() if sought else ():
         listed = to_json_form(key)
@@ -110,24 +110,14 @@ def find_keys(reader: StateReader, wanted: Sequence[Sequence[Key]], *, is_strict
     return found
 
 
+def _ask_for_readings(reader: StateReader, readings: Sequence[Sequence[Key]], is_strict: bool) -> list[Found]:
+    states = iter(reader.of_keys([key for keys in readings for key in keys], is_strict=is_strict))
+    found = []
+    for keys in readings:
+        answers = [Found(key, next(states)) for key in keys]
+        found.append(next((answer for answer in answers if answer.state), Found(keys[0] if keys else None, {})))
+    return found
+
+
 def _read_key(form: Key) -> Iterator[Key]:
     return islice(product(*map(read_form, form)), READINGS_MAX)
-
-
-def restore_types(reader: StateReader, bolt: ComponentPlan, forms: Sequence[Key]) -> list[Key]:
-    """Return the keys to edit, with the types that they are stored with. One that has no state keeps its JSON types."""
-    keys = [next(_read_key(form), form) for form in forms]
-    unclear = {at: list(_read_key(form)) for at, form in enumerate(forms)}
-    unclear = {at: readings for at, readings in unclear.items() if len(readings) > 1}
-    if not unclear or not bolt.states or bolt.is_sql:
-        return keys
-    probes = {at: [forms[at]] for at in unclear}
-    if has_window_starts(bolt):  # an edit names no window, but a question must
-        windows = {repr(to_json_form(key[:-1])): key[-1:] for key, _ in reader.scan()}
-        for at, readings in unclear.items():
-            starts = [windows.get(repr(to_json_form(key))) for key in readings]
-            probes[at] = [(*forms[at], *start) for start in starts if start]
-    for at, (key, state) in zip(probes, find_keys(reader, list(probes.values())), strict=True):
-        if state and key is not None:
-            keys[at] = key[: len(forms[at])]
-    return keys

@@ -25,7 +25,10 @@ from rainband.models import family_of, field_names
 
 TYPES_IN_TEXT = (UUID, date, datetime, time, timedelta, bytes)
 DECIMAL = re.compile(r"-?(\d+\.\d+|[\d.]+E[+-]\d{1,6}|Infinity)")
-OBJECT_REPR = re.compile(r"<\w+[.:].*>|[A-Z]\w*\(.+\)", re.DOTALL)  # of an enum's member, an address or a path
+# The repr of an enum's member, and of the other types that `groupings/hashing.py` accepts and JSON lacks.
+OBJECT_REPR = re.compile(
+    r"<\w+(\.[\w|]+)?: .+>|(IPv[46]\w+|\w*(Path|Url|Dsn)|Fraction|Timestamp|Timedelta)\(.+\)", re.DOTALL
+)
 BYTES_REPR = re.compile(r"""b(['"])([^\\]|\\[\\'tnr]|\\x[0-9a-f]{2})*\1""")
 READINGS_MAX = 256
 
@@ -49,6 +52,13 @@ def to_json_form(part: Any) -> Any:
     return msgspec.to_builtins(part, enc_hook=repr)
 
 
+def freeze_form(form: Any) -> Any:
+    """Return a JSON form that can be hashed: arrays become tuples, and objects become their JSON text."""
+    if isinstance(form, list | tuple):
+        return tuple(map(freeze_form, form))
+    return json.dumps(form, sort_keys=True, default=repr) if isinstance(form, dict) else form
+
+
 def spell_key(key: Sequence[Any], is_bare: bool) -> str:
     """Return the key as the arguments of a command. If it `is_bare`, its first part may be a tuple of fields."""
     return " ".join(map(_spell_part, split_key(key, is_bare)))
@@ -64,8 +74,8 @@ def _spell_part(part: Any) -> str:
     form = to_json_form(part)
     if isinstance(part, bytes):
         word = repr(part)
-    elif isinstance(form, str) and form.isprintable() and form and parse_word(form) == form:
-        word = form
+    elif isinstance(form, str) and form.isprintable() and form[:1] not in ("", "-") and parse_word(form) == form:
+        word = form  # with a dash in front, it would be taken for an option
     else:
         word = json.dumps(form, ensure_ascii=False, separators=(",", ":"))
         word = word if word.isprintable() else json.dumps(form, separators=(",", ":"))

@@ -7,6 +7,7 @@ from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
 from ipaddress import ip_address
+from pathlib import PurePosixPath
 from types import SimpleNamespace
 from uuid import UUID
 
@@ -15,6 +16,7 @@ import pytest
 from rainband import LocalCluster, Spout, State, TopologyBuilder, Tumbling, WindowedBolt
 from rainband.cli import options
 from rainband.cli.main import run
+from rainband.client.states import StateReader
 from rainband.clock import SystemClock
 from rainband.streams import StreamBuilder
 from rainband.ui.states import StateRoute, WantedStates
@@ -36,6 +38,7 @@ KEYS = [
     *(ID, date(2026, 3, 2), datetime(2026, 3, 2, 10), datetime(2026, 3, 2, 10, tzinfo=UTC), time(9), timedelta(1)),
     *(Decimal("0.10"), Decimal(8), float("inf"), b"\xff raw", ("tea", 300), (ID, date(2026, 3, 2)), ("one",)),
     *(frozenset({2, 1, 30}), Size.SMALL, Seat(1, "a"), ("ann", Size.SMALL), ip_address("10.0.0.1")),
+    *(-7, "--all", PurePosixPath("/a/b c")),
 ]
 
 
@@ -70,7 +73,7 @@ class Job:
     def check_listed_keys(self):
         listed = dict(line.rsplit(": ", 1) for line in self.type("--all"))
         page = self.post()
-        assert [self.type("--", *shlex.split(text))[0] for text in listed] == list(listed.values())
+        assert [self.type(*shlex.split(text))[0] for text in listed] == list(listed.values())
         assert self.post(texts=list(listed))["states"] == page["states"]
         assert self.post(keys=page["keys"])["states"] == page["states"]
         return listed
@@ -96,12 +99,16 @@ def open_source(rows, outputs):
     return Rows()
 
 
-def test_keys_of_every_type(start):
+def count_keys(keys):
+    """The total of each key is its place in the list, from 1."""
     builder = StreamBuilder("job")
-    builder.source(list(enumerate(KEYS, 1))).key_by(lambda row: row[1]).sum(lambda row: row[0], name="total").to(
-        "end", len
-    )
-    job = start(builder)
+    rows = builder.source(list(enumerate(keys, 1)))
+    rows.key_by(lambda row: row[1]).sum(lambda row: row[0], name="total").to("end", len)
+    return builder
+
+
+def test_keys_of_every_type(start):
+    job = start(count_keys(KEYS))
     listed = job.check_listed_keys()
     assert len(listed) == len(KEYS)
     assert {"'tea'", "'\"17\"'", "17", f"'{ID}'", "'2026-03-02'", "'tea' 300"} <= listed.keys()
@@ -140,3 +147,30 @@ def test_a_window_is_found_by_its_start_and_deleted_by_its_key(start):
     assert job.type(str(ID), "1970-01-01T02:00Z") == ["cents = 300"]
     job.type(str(ID), "--delete")
     assert job.type("--all") == []
+
+
+def test_text_is_asked_for_once_and_never_costs_a_scan(start, monkeypatch):
+    job = start(count_keys(["anna"]))  # which is also the Base64 of three bytes
+    questions, of_keys = [], StateReader.of_keys
+    monkeypatch.setattr(
+        StateReader, "of_keys", lambda self, keys, **options: questions.append(keys) or of_keys(self, keys, **options)
+    )
+    monkeypatch.delattr(StateReader, "scan")
+    assert job.post(keys=[["anna"], ["<j.doe@example.org>"], ["Acme(UK)"]])["states"] == [{"value": 1}, {}, {}]
+    assert questions == [[("anna",), ("<j.doe@example.org>",), ("Acme(UK)",)]]
+
+
+def test_keys_of_every_type_are_set_and_deleted_as_they_are_listed(start, tmp_path):
+    job = start(count_keys(KEYS))
+    kept, *deleted = sorted(job.post()["keys"], key=lambda key: key != [repr(Size.SMALL)])
+    lines = [{"key": kept, "state": {"value": 500}}, *[{"key": key, "state": None} for key in deleted]]
+    (tmp_path / "edits").write_text("\n".join(map(json.dumps, lines)))
+    job.type("--edit", str(tmp_path / "edits"))
+    assert list(job.running.scan("total")) == [((Size.SMALL,), {"value": 500})]
+
+
+def test_an_edit_of_two_keys_that_are_written_alike_is_refused(start, capsys):
+    job = start(count_keys([ID, str(ID)]))
+    assert run(["state", "job", "total", str(ID), "--delete"]) != 0
+    assert "two keys that are written alike" in capsys.readouterr().err
+    assert len(job.post()["keys"]) == 2
