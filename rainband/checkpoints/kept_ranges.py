@@ -15,12 +15,13 @@ def find_gaps(old: ComponentPlan, new: ComponentPlan) -> Iterator[str]:
     """Describe what the new step needs, but the old one has not kept."""
     needed = new.basis.ranges if new.basis else {}
     kept = (old.basis.ranges if old.basis else {}) or _find_ranges_of_tail(old, needed)
+    name = (old.is_sql and old.id.rpartition("-tail")[0]) or old.id  # the user has written only the first part
     if kept and needed:
-        yield from _compare_ranges(old.id, kept, needed)
+        yield from _compare_ranges(name, kept, needed)
     elif kept and new.is_sql:
-        yield f"'{old.id}' has kept only what its RANGE frames need"
+        yield f"'{name}' has kept only what its RANGE frames need"
     elif needed and "step" in old.layout:
-        yield f"the step of '{old.id}' was {old.layout['step']}, but is now {', '.join(sorted(needed))}"
+        yield f"'{name}' has kept the rows for {old.layout['step']}, but now computes {', '.join(sorted(needed))}"
 
 
 def _compare_ranges(name: str, kept: Ranges, needed: Ranges) -> Iterator[str]:

@@ -92,3 +92,8 @@ def test_a_list_of_all_words_keeps_its_default_without_any(tmp_path, default, wo
     path = tmp_path / "listing_job.py"
     path.write_text(LISTING_JOB.format(default=default))
     assert load_topology(path, arguments=words).name == name
+
+
+def test_a_misspelled_name_that_has_filled_a_text_is_blamed():
+    with pytest.raises(UsageError, match=r"no parameter 'limt'.*Did you mean 'limit'"):
+        call(text_first, "limt=3 query=data")

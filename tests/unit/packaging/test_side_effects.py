@@ -90,3 +90,4 @@ def test_a_module_that_only_imports_defines_and_builds_is_not_named(warnings_for
 def test_a_module_that_sets_something_up_is_named(warnings_for, code):
     (warning,) = warnings_for(code)
     assert warning.startswith("workers will not import shop_job;")
+    assert "If it only builds the topology, nothing is missing" in warning

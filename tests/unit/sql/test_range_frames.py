@@ -59,9 +59,9 @@ def test_a_query_that_needs_more_than_was_kept_is_refused_with_the_recipe(is_old
         send(job, [pay(0, 0), pay(1, 10)])
         for other, problem in [
             (sql_job({HOUR: {**SPENT[HOUR], "shops": ("shop", "distinct")}}), "has not kept shop of earlier rows"),
-            (sql_job({**SPENT, 2 * HOUR: {"n": "count"}}), "has kept the rows of 60 min, but now needs 2 h"),
-            (sql_job({2 * HOUR: SPENT[HOUR]}), "the step of|now needs 2 h"),
-            (sql_job(SPENT, lag), "the step of|only what its RANGE frames need"),
+            (sql_job({**SPENT, 2 * HOUR: {"n": "count"}}), "'features' has kept the rows of 60 min, but now needs 2 h"),
+            (sql_job({2 * HOUR: SPENT[HOUR]}), "'features' has kept the rows for|now needs 2 h"),
+            (sql_job(SPENT, lag), "changed, at 'state of features|'features' has kept only what its RANGE frames need"),
         ]:
             with pytest.raises(Refused, match=rf"({problem}).*submit it (under another name|as a new topology)"):
                 job.deploy(other)
