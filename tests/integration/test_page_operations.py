@@ -226,3 +226,36 @@ def test_a_rollback_that_was_reviewed_before_another_submit_is_refused(operator)
     operator.look("outdated-rollback")
     assert "It continues where it was killed" not in browser.text()
     operator.run("kill", "filed", "--drop-state")
+
+
+@long_only
+def test_the_dead_letters_are_asked_for_again_after_an_error(operator):
+    browser, rows = operator.browser, operator.home / "wrong.csv"
+    rows.write_text("who,cents\nann,many\n")
+    operator.run("submit", "shop/jobs.py", "--", "wrong", f"file={rows}", check=False)
+    browser.log_in(operator.link)
+    browser.run("""window.isStarting = true;
+        window.fetch = ((send) => (path, options) => (isStarting && path.endsWith("/dead-letters")
+            ? Promise.resolve(Response.json({ message: "no worker answers" }, { status: 504 })) : send(path, options)
+        ))(fetch); location.hash = "#/letters/wrong/";""")
+    browser.until_text("o worker answers")
+    browser.run("isStarting = false")
+    browser.until_true("!document.body.innerText.includes('o worker answers')")
+    browser.until_text("many")
+    operator.look("letters")
+    operator.run("kill", "wrong", "--drop-state")
+
+
+@long_only
+def test_the_words_for_a_start_and_for_a_partial_drop(operator):
+    def show(module, call):
+        return operator.browser.run(f"import('./{module}.js').then((module) => JSON.stringify({call}))")
+
+    operator.browser.log_in(operator.link)
+    for cure, word in [("", "starting"), ("See: rainband errors shop", "degraded")]:
+        health = {"verdict": "degraded", "findings": [{"verdict": "degraded", "kind": "missing_workers", "cure": cure}]}
+        assert f'"{word}"' in show("words", f"module.verdict({json.dumps(health)})")
+    outcomes = [{"component": "spend", "result": result, "why": "spend.last"} for result in ("dropped", "continues")]
+    for some, words in [(outcomes, " loses part of its state"), (outcomes[:1], " dropped")]:
+        view = f"new module.Handover().view({json.dumps({'components': some})}, {{ components: {{}} }})"
+        assert words in show("handover", view)
