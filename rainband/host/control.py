@@ -2,11 +2,16 @@
 
 The supervisor gives each worker a token when it starts it, and accepts messages for that slot only with this token; all
 others are dropped and counted. Either side may die and return: the worker then connects again and says Hello again.
+
+Any user can listen on the port of a dead supervisor, to which its workers keep connecting. So a token also names an
+encrypted port and the public key of its supervisor, and a worker talks only to the process that has the secret half.
+Workers of 0.18.0 send the whole token to the plain `address`, and supervisors of 0.18.0 have only that.
 """
 
 from __future__ import annotations
 
 import hmac
+import re
 import struct
 from collections.abc import Sequence
 
@@ -17,6 +22,7 @@ from rainband.errors import UsageError
 from rainband.host.messages import FromWorker, Hello, ToWorker
 from rainband.messaging.decoding import decode_message
 from rainband.messaging.sockets import (
+    ENCRYPTION_BYTES,
     Socket,
     WakeUp,
     bind,
@@ -31,6 +37,7 @@ from rainband.messaging.sockets import (
 MESSAGE_BYTES_MAX = 16 * 1024 * 1024
 MESSAGES_QUEUED_MAX = 1000
 TOKEN_BYTES_MIN = 16
+_TOKEN_WITH_KEY = re.compile(r".+@(?P<port>\d+)@(?P<key>[0-9a-f]{80})")
 _PORT = struct.Struct("<H")
 _encode = msgspec.msgpack.Encoder().encode
 _from_worker = msgspec.msgpack.Decoder(FromWorker)
@@ -50,13 +57,23 @@ class ControlServer:
             self._context, zmq.ROUTER, server=True, high_water=MESSAGES_QUEUED_MAX, bytes_max=MESSAGE_BYTES_MAX
         )
         self._router.setsockopt(zmq.ROUTER_MANDATORY, 1)
+        self._public_key, secret_key = zmq.curve_keypair()
         try:
             self.port = bind(self._router, "127.0.0.1", 0)
+            # libzmq gives each listener a copy of the options, so the first port stays plain.
+            self._router.curve_server = True
+            self._router.curve_secretkey = secret_key
+            self._router.setsockopt(zmq.MAXMSGSIZE, MESSAGE_BYTES_MAX + ENCRYPTION_BYTES)
+            self._encrypted_port = bind(self._router, "127.0.0.1", 0)
         except Exception:
             self._context.term()
             raise
         self.address = f"127.0.0.1:{self.port}"
         self._bell = WakeUp()
+
+    def make_token(self, secret: str) -> str:
+        """Return a token with which workers reach this server alone, and encrypt what they send."""
+        return f"{secret}@{self._encrypted_port}@{self._public_key.hex()}"
 
     def admit(self, port: int, token: str) -> None:
         """Accept the worker at slot `port` by `token`. An earlier token of the slot is no longer valid."""
@@ -124,14 +141,19 @@ class ControlLink:
 
         Raises UsageError for a bad address.
         """
-        where = endpoint(*split_address(address))
+        host, server_port = split_address(address)
         self._head = _PORT.pack(port) + token.encode()
         self._context = new_context()
         self.socket = make_socket(
             self._context, zmq.DEALER, server=False, high_water=MESSAGES_QUEUED_MAX, bytes_max=MESSAGE_BYTES_MAX
         )
         try:
-            self.socket.connect(where)
+            if server := _TOKEN_WITH_KEY.fullmatch(token):
+                server_port = int(server["port"])
+                self.socket.curve_publickey, self.socket.curve_secretkey = zmq.curve_keypair()
+                self.socket.curve_serverkey = bytes.fromhex(server["key"])
+                self.socket.setsockopt(zmq.MAXMSGSIZE, MESSAGE_BYTES_MAX + ENCRYPTION_BYTES)
+            self.socket.connect(endpoint(host, server_port))
         except zmq.ZMQError as error:
             self.close()
             raise UsageError(f"cannot connect to {address}: {error.strerror}") from None

@@ -53,7 +53,7 @@ def sockets() -> Iterator[dict[str, Socket]]:
 def test_every_socket_is_bounded_and_notices_half_open_connections(sockets: dict[str, Socket], name: str) -> None:
     made = sockets[name]
     assert made.getsockopt(zmq.LINGER) == 0
-    has_key = "supervisor" not in name and name != "worker to worker"
+    has_key = not name.startswith("worker to")
     assert made.getsockopt(zmq.MAXMSGSIZE) == BYTES_MAX[name] + has_key * ENCRYPTION_BYTES
     assert made.getsockopt(zmq.HEARTBEAT_IVL) == 1000
     assert made.getsockopt(zmq.HEARTBEAT_TIMEOUT) == 5000

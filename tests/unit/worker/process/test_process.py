@@ -8,6 +8,8 @@ from types import SimpleNamespace
 from typing import cast
 
 import pytest
+import zmq
+from zmq.utils.monitor import recv_monitor_message
 
 from kit.clusters import word_count
 from rainband.clock import SystemClock
@@ -79,13 +81,15 @@ def test_a_line_to_nobody(tmp_path: Path) -> None:
     line.close()
 
 
-def test_each_supervisor_is_greeted_first(tmp_path: Path) -> None:
+@pytest.mark.parametrize("is_encrypted", [True, False])
+def test_each_supervisor_is_greeted_first(tmp_path: Path, is_encrypted: bool) -> None:
     line = SupervisorLink(tmp_path, HELLO)
     clock = SystemClock()
     for number in range(2):
         server = ControlServer()
-        server.admit(6700, TOKEN)
-        write_control(tmp_path, server.address, TOKEN)
+        token = server.make_token(TOKEN) if is_encrypted else TOKEN  # as a supervisor of 0.18.0 writes it
+        server.admit(6700, token)
+        write_control(tmp_path, server.address, token)
         line.renew()
         heard: list[object] = []
         until = clock.now() + 10
@@ -100,6 +104,27 @@ def test_each_supervisor_is_greeted_first(tmp_path: Path) -> None:
         assert received == [AskStacks()]
         server.close()
     line.close()
+
+
+@pytest.mark.parametrize("is_encrypted", [True, False])
+def test_a_listener_on_the_ports_of_a_dead_supervisor_hears_nothing(tmp_path: Path, is_encrypted: bool) -> None:
+    server = ControlServer()
+    token = server.make_token(TOKEN)
+    write_control(tmp_path, server.address, token)
+    server.close()
+    with zmq.Context() as context, context.socket(zmq.ROUTER) as listener, listener.get_monitor_socket() as events:
+        if is_encrypted:
+            listener.curve_server = True
+            listener.curve_secretkey = zmq.curve_keypair()[1]
+        for port in server.port, token.split("@")[1]:
+            listener.bind(f"tcp://127.0.0.1:{port}")
+        line = SupervisorLink(tmp_path, HELLO)
+        events.rcvtimeo = 10_000
+        while (event := recv_monitor_message(events)["event"]) != zmq.EVENT_DISCONNECTED:
+            assert event != zmq.EVENT_HANDSHAKE_SUCCEEDED
+        line.send(StacksText("x"))
+        line.close()
+        assert not listener.poll(0)
 
 
 @pytest.mark.parametrize(
