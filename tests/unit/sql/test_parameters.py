@@ -10,6 +10,7 @@ from io import BytesIO
 from uuid import UUID
 from zipfile import ZipFile
 
+import numpy as np
 import pytest
 
 from rainband import UsageError, complete_topology
@@ -129,6 +130,13 @@ def test_an_expression_gives_the_result_of_duckdb(expression, value):
     text = f"SELECT {expression}"
     with connect() as database:
         assert database.execute(bind(text, value)).fetchall() == database.execute(text, {"x": value}).fetchall()
+
+
+@pytest.mark.parametrize(
+    ("value", "plain"), [(np.int64(255), 255), (np.float32(2.5), 2.5), (list(np.arange(2)), [0, 1])]
+)
+def test_a_number_of_numpy_is_bound_as_that_of_python(value, plain):
+    assert bind("SELECT $x", value) == bind("SELECT $x", plain)
 
 
 SALES = """CREATE TABLE sales (cents INT, price DECIMAL(9, 2), weight DOUBLE, code TEXT, day DATE, seen TIMESTAMP)
