@@ -112,3 +112,35 @@ def test_lazy_imports_and_sentinels_reach_a_worker(tmp_path):
     (tmp_path / "job.py").write_text(NEW_NAMES)
     run_python(tmp_path, "job.py")
     assert run_python(tmp_path, "-c", WORKER) == "[1, 'a', MISSING, True]\n"
+
+
+ONLY_ON_WORKERS = """
+lazy import device.memory, device.cores
+lazy import device.cores as cores
+lazy from device.memory import SIZE as size
+lazy import driver as renamed
+lazy import nowhere
+from pathlib import Path
+from rainband import Bolt
+from rainband.topology.snapshot import check_shippable, take_snapshot
+
+class Probe(Bolt):
+    def probe(self):
+        return [device.memory.SIZE, device.cores.COUNT, cores.COUNT, size, renamed.NAME] or nowhere.NAME
+
+snapshot, reason = take_snapshot(Probe())
+assert not reason, reason
+check_shippable([("probe", snapshot)])
+Path("probe.pickle").write_bytes(snapshot.pickle)
+"""
+
+
+@pytest.mark.skipif(sys.version_info < (3, 15), reason="Python 3.15 has added lazy imports")
+def test_a_lazy_import_may_exist_only_on_the_workers(tmp_path):
+    (tmp_path / "job.py").write_text(ONLY_ON_WORKERS)
+    run_python(tmp_path, "job.py")
+    (tmp_path / "device").mkdir()
+    modules = {"device/__init__": "", "device/memory": "SIZE = 8", "device/cores": "COUNT = 2", "driver": "NAME = 'x'"}
+    for name, text in modules.items():
+        (tmp_path / f"{name}.py").write_text(text)
+    assert run_python(tmp_path, "-c", WORKER) == "[8, 2, 2, 8, 'x']\n"
