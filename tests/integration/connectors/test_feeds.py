@@ -24,7 +24,7 @@ from kit.reading import keeping, kept
 from rainband import LocalCluster
 from rainband.sources import SocketSpout, SseSpout, WebSocketSpout
 from rainband.sources.feeds import reader, sse, tcp, websocket
-from rainband.streams import StreamBuilder
+from rainband.streams import Latest, StreamBuilder
 
 HEAD = b"HTTP/1.1 200 OK\r\ncontent-type: text/event-stream; charset=utf-8\r\n\r\n"
 STAY = object()
@@ -114,6 +114,16 @@ def test_a_socket_that_is_never_idle_can_be_the_table_of_a_latest_join(start, cl
     running = cluster.submit(builder.create_topology())
     until(lambda: running.state("count", 6))
     assert running.errors() == ()
+
+
+def test_rows_wait_only_for_the_first_value_of_a_feed(start, cluster):
+    feed = SseSpout(start(lambda *_: [HEAD, b'id: 1\ndata: {"rate": 2}\n\n', STAY], is_http=True).url, outputs=["rate"])
+    feed.idle_s = 1e6
+    builder = StreamBuilder("priced")
+    totals = builder.source([3]).map(lambda amount, row: amount * row["rate"], side=Latest(builder.source(feed)))
+    totals.key_by(int).count(name="count")
+    running = cluster.submit(builder.create_topology())
+    until(lambda: running.state("count", 6), running.errors)
 
 
 def test_a_whole_object_needs_no_line_break(start, cluster):
