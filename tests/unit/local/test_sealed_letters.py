@@ -3,7 +3,8 @@
 import pytest
 
 from kit.careless import Feed, Rows
-from rainband import LocalCluster, State, StatefulBolt, TopologyBuilder, read_state
+from kit.chaos import PROJECT, imported
+from rainband import LocalCluster, Refused, State, StatefulBolt, TopologyBuilder, read_state
 from rainband.topology.streams import DEAD_LETTERS
 from rainband.worker.checkpointing.edited_keys import RowKeys
 from rainband.worker.letters.kept import decode_letter, kept_form
@@ -129,6 +130,19 @@ def test_the_files_of_a_host_join_at_a_deploy_and_survive_its_rollback(cluster, 
     running.rollback(with_state=True)
     cluster.advance(2)
     assert list_ids(running) == [*range(40), *range(100, 105)]
+
+
+def test_a_return_to_a_stateless_version_is_refused_if_it_would_lose_its_letters(cluster):
+    with imported(PROJECT, "accounts") as module:
+        running = cluster.submit(module.stateless_topology("job"))
+        cluster.advance(4)
+        Feed.reset(0)
+        cluster.submit(build(), replace=True, drop_state=["rows"])
+        cluster.advance(4)
+        with pytest.raises(Refused, match="5 of its overflowed dead letters"):
+            running.rollback(with_state=True)
+        assert len(running.dead_letters().letters) == 5
+        assert running.rollback(with_state=True, force=True).number == 1
 
 
 def test_a_crash_before_the_files_of_a_host_are_deleted_repeats_no_letter(cluster, monkeypatch):
