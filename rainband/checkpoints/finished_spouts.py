@@ -1,6 +1,6 @@
-"""Decides whether a finished spout without a position reads again after a restore. Pure.
+"""Decides whether a finished spout reads again after a restore. Pure.
 
-Such a spout can only start over, and its rows may be the same as before, or new ones:
+A history never does. Any other without a position can only start over, with the same rows as before, or new ones:
 
     its rows reach no state or sink that continues, or only tables      it starts over
     a rescaling, or an edit of keys                                     it stays finished
@@ -15,11 +15,15 @@ from collections.abc import Iterator
 
 from rainband.checkpoints.mapping import StateMapping
 from rainband.topology.plan import ComponentPlan, InputPlan, Plan
+from rainband.topology.rules.succession import is_history
 
 
 def stays_finished(mapping: StateMapping, old: ComponentPlan, has_job_ended: bool) -> bool:
     """Whether the successor of a finished spout emits nothing. After `has_job_ended`, a start is the job's next run."""
     new = mapping.new.components[mapping.component(old.id)]
+    is_same_seed = not old.seeks and old.digest == new.digest
+    if is_history(mapping.new, new.id) and (is_history(mapping.old, old.id) or is_same_seed):
+        return True  # its successor has read whatever it has gained since
     if old.seeks or new.seeks or not any(_find_keepers(mapping, new)):
         return False
     if mapping.is_same_version:

@@ -8,7 +8,10 @@ from rainband.checkpoints.assignments import has_keyless_calls
 from rainband.checkpoints.files import SavedRows
 from rainband.checkpoints.losses import state_mismatch
 from rainband.checkpoints.mapping import OPTIONAL, StateMapping
+from rainband.checkpoints.snapshot import Snapshot
 from rainband.state.keys import TASK_KEY
+from rainband.state.rows import ABSENT
+from rainband.topology.plan import Plan
 
 
 class AbandonedState:
@@ -55,6 +58,17 @@ class AbandonedState:
             self._problems.pop(place, None)
         else:
             self._problems[place] = problem
+
+
+def find_task_states(plan: Plan, snapshot: Snapshot) -> dict[int, str]:
+    """Return a state that each task has kept for itself. A rebalance loads no savepoint, so Nimbus must be told."""
+    found = {}
+    for task, table, rows in snapshot.tables:
+        bolt = plan.components[plan.component_of[task]]
+        if bolt.tasks > 1 and bolt.states.get(table) is False and has_keyless_calls(bolt):
+            if rows.get(TASK_KEY.format(task)) is not ABSENT:
+                found[task] = table
+    return found
 
 
 def _has_items(row: Any) -> bool:

@@ -6,7 +6,10 @@ import pytest
 
 from kit.appended import ROWS, Appended
 from rainband import LocalCluster, Refused, ReliableSpout, Spout, UsageError, complete_topology, run_topology
+from rainband.client.previews import review_submit
+from rainband.client.savepoints import Adjustments
 from rainband.sources import FileSpout, IterableSpout
+from rainband.sql import Query
 from rainband.streams import Latest, StreamBuilder
 
 pytestmark = pytest.mark.slow
@@ -80,6 +83,19 @@ def test_the_user_chooses_for_an_edited_seed(cluster, options, expected):
     assert not running.errors()
 
 
+@pytest.mark.parametrize("after", ["", "seed"])
+def test_a_deploy_says_that_a_seed_stays_finished(cluster, after):
+    def list_notices(adjustments):
+        review, _ = review_submit(cluster, build(Seed(), after=after), True, None, adjustments)
+        return review.notices
+
+    cluster.submit(build(Seed(), after=after))
+    cluster.advance(3)
+    (notice,) = list_notices(Adjustments())
+    assert notice.startswith("the spout seed stays finished, even if its code or input has changed")
+    assert not list_notices(Adjustments(drop_state=["seed"]))
+
+
 def test_a_renamed_seed_is_recognized(cluster):
     cluster.submit(build(Seed()))
     cluster.advance(2)
@@ -148,6 +164,28 @@ def test_a_finished_history_is_opened_only_for_a_replay(cluster, tmp_path):
     ROWS["live"].append(["tea"])
     assert count_tea(cluster, running) == 3
     assert not running.errors()
+
+
+def test_a_finished_history_of_a_query_needs_no_files(cluster, tmp_path):
+    def build_query():
+        script = f"""
+        CREATE TABLE old (item TEXT) WITH (connector = 'file', path = '{tmp_path}/old*.jsonl');
+        CREATE TABLE new (item TEXT) WITH (connector = 'file', path = '{tmp_path}/new', follow = true, after = 'old');
+        SELECT item, count(*) AS n FROM (FROM old UNION ALL FROM new) GROUP BY item
+        """
+        return Query(script).topology("job")
+
+    (archive := tmp_path / "old.jsonl").write_text('{"item": "tea"}\n')
+    cluster.submit(build_query())
+    cluster.advance(3)
+    archive.unlink()
+    running = cluster.submit(build_query(), replace=True)
+    cluster.advance(3)
+    assert running.statistics().components["old"].errors == 0
+    running.kill(drop_state=True)
+    running = cluster.submit(build_query())
+    cluster.advance(3)
+    assert any("no file matches" in error.error and error.component == "old" for error in running.errors())
 
 
 class Shards(ReliableSpout):

@@ -179,6 +179,56 @@ def test_a_task_keeps_the_state_of_its_own_timers(cluster):
         deploy(2)
 
 
+class DivisibleTicks(Ticks):
+    divisible = True
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("config", [{}, {"topology.state.memory.mb": 16}], ids=["in memory", "on disk"])
+def test_a_rebalance_removes_no_task_with_state_of_its_own(cluster, config):
+    builder = TopologyBuilder("job", config={**CONFIG, "topology.parallelism": 2, **config})
+    builder.set_spout("keys", Appended("key"))
+    builder.set_spout("rows", Appended("item"))
+    builder.set_bolt("ticks", DivisibleTicks()).all_grouping("rows").fields_grouping("keys", ["key"])
+    running = cluster.submit(builder.create_topology())
+    for tasks in (3, 2, 3):
+        running.rebalance(parallelism=tasks)
+    ROWS["rows"].append(["tea"])
+    cluster.advance(2)
+    running.rebalance(parallelism=4)
+    running.rebalance(parallelism=3)
+    with pytest.raises(Refused, match="ticks cannot have 2 tasks: one that is removed has kept 'ticks'"):
+        running.rebalance(parallelism=2)
+    ROWS["rows"].append(["tea"])
+    cluster.advance(2)
+    assert WORLD == {0: 2, 1: 2, 2: 2}
+
+
+class Picky(StatefulBolt):
+    rules = State(0, shared=True)
+    max_retries = 0
+
+    def prepare(self, context):
+        self.index = context.task_index
+
+    def execute(self, tup):
+        if self.index > 0:
+            raise ValueError("an unknown rule")
+        self.rules += 1
+
+
+@pytest.mark.slow
+def test_each_of_several_equal_broadcasts_keeps_a_letter_when_their_tasks_are_removed(cluster):
+    ROWS["rules"] = [["reload"]] * 4
+    for tasks, letters in [(3, 8), (1, 4)]:
+        builder = TopologyBuilder("job", config=CONFIG)
+        builder.set_spout("rules", Appended("rule"))
+        builder.set_bolt("picky", Picky(), tasks).all_grouping("rules")
+        running = cluster.submit(builder.create_topology(), replace=True)
+        cluster.advance(90)
+        assert len(running.dead_letters().letters) == letters
+
+
 class SeenAsDict(StatefulBolt):
     seen = State({}, ttl_s=100)
 
