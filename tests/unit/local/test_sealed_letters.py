@@ -141,6 +141,7 @@ def test_a_return_to_a_stateless_version_is_refused_if_it_would_lose_its_letters
         cluster.advance(4)
         with pytest.raises(Refused, match="5 of its overflowed dead letters"):
             running.rollback(with_state=True)
+        assert not running._can_go_back()
         assert len(running.dead_letters().letters) == 5
         assert running.rollback(with_state=True, force=True).number == 1
 
