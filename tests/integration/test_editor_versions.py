@@ -149,6 +149,26 @@ CREATE VIEW large AS SELECT * FROM sales WHERE qty > $min;
     desk.look("other-table")
 
 
+def test_a_finished_total_gets_another_file_only_from_the_beginning(desk):
+    text = f"""CREATE TABLE sales (item TEXT, qty INT) WITH (connector = 'file', path = $file);
+{desk.sink("totals.db", "item")}INSERT INTO output SELECT item, sum(qty) AS qty FROM sales GROUP BY item;"""
+    desk.open("totals", text)
+    desk.click("Deploy")
+    desk.enter("parameter file", f"{desk.home}/jan.csv")
+    desk.click("Use these values")
+    desk.confirm()
+    desk.browser.until_text("Version 1 has finished")
+    desk.review(ACCEPTED)
+    desk.enter("parameter file", f"{desk.home}/feb.csv")
+    desk.click("Use these values")
+    desk.until_dialog("The cluster would reject", "results are final")
+    desk.look("final")
+    desk.click(selector="[name=start-over]")
+    desk.confirm()
+    until(lambda: desk.stored("totals.db") == {"tea": 1, "jam": 5, "rum": 7})
+    desk.kill("totals")
+
+
 def test_a_refused_formula_never_overwrites_a_later_edit(desk):
     text = f"""CREATE TABLE sales WITH (connector = 'file', path = '{desk.home}/jan.csv');
 CREATE VIEW more AS SELECT *, qty AS twice FROM sales;"""

@@ -3,6 +3,8 @@
 import pytest
 
 from rainband import LocalCluster, RainbandError, Refused
+from rainband.client.previews import review_submit
+from rainband.client.savepoints import Adjustments
 from rainband.sql import Query
 
 COUNT = "SELECT {} AS k, count(*) AS n FROM {} GROUP BY k"
@@ -22,6 +24,10 @@ def deploy(tmp_path, monkeypatch):
             running.wait_drained(60)
             return running.emitted("result-rows")
 
+        def review(text, drop_state=()):
+            return review_submit(cluster, Query(text).topology("job"), True, None, Adjustments(drop_state))[0]
+
+        deploy.review = review
         yield deploy
 
 
@@ -58,9 +64,22 @@ def test_a_table_with_a_name_may_read_another_file(deploy):
 )
 def test_a_finished_total_refuses_another_file_at_its_start(deploy, query):
     first = deploy(NAMED.format("a.csv") + query)
+    assert "results are final" in deploy.review(NAMED.format("b.csv") + query).refusals[0].why
+    assert not deploy.review(NAMED.format("b.csv") + query, drop_state=["*"]).refused
+    assert not deploy.review(NAMED.format("a.csv") + query).refused
     with pytest.raises(Refused, match=r"results are final, .* but is now b\.csv"):
         deploy(NAMED.format("b.csv") + query)
     assert deploy(NAMED.format("b.csv") + query, drop_state=["*"]) == first
+
+
+@pytest.mark.slow
+def test_a_finished_total_counts_another_file_once_its_state_is_dropped(deploy, tmp_path):
+    (tmp_path / "b.csv").write_text("who,shop\nben,north\ncem,north\n")
+    first, second = [NAMED.format(path) + COUNT.format("shop", "t") for path in ("a.csv", "b.csv")]
+    deploy(first)
+    refused = [outcome.component for outcome in deploy.review(second).refusals]
+    assert not deploy.review(second, drop_state=refused).refused
+    assert deploy(second, drop_state=refused) == [("north", 2)]
 
 
 @pytest.mark.slow
