@@ -268,8 +268,8 @@ def then_resume(end):
     def end_and_resume(job, cluster):
         code, output = end(job, cluster)
         assert (job.project / f"{job.name}.state").exists()
-        job.parts += "\nIS_DOWN = False"
-        job.write()
+        with (job.project / job.file).open("a") as file:  # a new file would have another port, and be another job
+            file.write("IS_DOWN = False\n")
         assert call(job, "local", job.file, "--for", "3")[0] == 0
         return code, output
 
