@@ -31,7 +31,7 @@ def check_can_go_back(control: Control, name: str, target: KeptVersion) -> None:
     if spouts := find_forgotten_sources(control, name, target):
         what = (
             f"the state of version {target.version.number} of {name} lacks the rows that {', '.join(spouts)} has read "
-            "since, and their source has forgotten them"
+            "since, and their source cannot replay them"
         )
         fix = "To keep those rows, roll back without --with-state. To lose them, add --force"
         raise with_reason(Refused(what, fix), FORGOTTEN_ROWS)
