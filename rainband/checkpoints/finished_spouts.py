@@ -44,8 +44,9 @@ def find_repeated_rows(mapping: StateMapping, old: ComponentPlan) -> Iterator[tu
             "To compute everything again, use --drop-state '*'",
         ]
         if not new.seeks:
-            option = f"--keep-state {old.id}" if mapping.component(old.id) else f"--rename-state {old.id}={new.id}"
-            choices.append(f"To leave it finished, use {option}")
+            rename = f"use --rename-state {old.id}={new.id}"
+            step = mapping.advise_keeping(old.id) if mapping.component(old.id) else rename
+            choices.append(f"To leave it finished, {step}")
         problem = f"the spout '{old.id}' has finished without a position, so '{holder}' may count its rows again"
         yield problem, ". ".join(choices)
 
