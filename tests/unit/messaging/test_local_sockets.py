@@ -139,6 +139,8 @@ def test_a_worker_of_the_previous_release_is_answered_over_tcp_until_it_is_repla
         old_output.send(b"hello")
         assert receive(network) == [b"hello"]
         address = f"127.0.0.1:{port}"
+        with socket.socket(socket.AF_UNIX) as killed:  # an earlier worker on that port has left its file
+            killed.bind(str(LocalSockets(keys).find_path(address)))
         assert not network.send(address, b"answer")
         network.close_unused({address})
         network.send(address, b"answer")
