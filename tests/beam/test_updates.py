@@ -22,7 +22,7 @@ from rainband.sources import IterableSpout
 def submit(monkeypatch):
     """Returns the side input in each slot of the step 'Bill', and the state that is dropped."""
 
-    def record(client, topology, update):
+    def record(client, topology, update, keep_state):
         submit.components = topology.plan.components
         submit.dropped = update.state_changes(topology.components)["drop_state"] if update else []
         return SimpleNamespace(name="job")
