@@ -174,3 +174,18 @@ def test_a_dead_letter_keeps_its_other_fields_through_a_deploy(make_spout, tmp_p
         cluster.advance(8)
         running.kill()
     assert read_lines(tmp_path / "out") == [SERVED, *LATER]
+
+
+def test_a_kept_answer_is_found_whether_or_not_the_fields_are_declared(tmp_path):
+    (path := tmp_path / "sales.jsonl").write_text('{"item": "tea"}\n')
+    (calls := tmp_path / "calls").touch()
+
+    def ask(row):
+        with calls.open("a") as file:
+            file.write("x")
+        return row["item"]
+
+    for options in {"outputs": ["item"]}, {}:
+        rows = StreamBuilder("sales").source(FileSpout(path, **options))
+        assert run_stream(rows.map(ask, keep_answers=tmp_path / "answers")) == ["tea"]
+    assert calls.read_text() == "x"
