@@ -73,6 +73,11 @@ def warn_of_lost_calls(plan: Plan, since: str) -> list[str]:
     ]
 
 
+def warn_of_calls_after(savepoint: Checkpoint) -> list[str]:
+    """Return the warnings for a start from a savepoint. No call can have followed the one that ended its topology."""
+    return [] if savepoint.is_final else warn_of_lost_calls(Plan.decode(savepoint.plan), "the savepoint")
+
+
 def how_to_mend(topology: str) -> str:
     return f"Repair or refill it, and then run: rainband activate {topology} --accept-tables"
 

@@ -280,6 +280,24 @@ def test_a_program_that_rolls_back_with_state_is_warned_too(is_killed, caplog):
     assert caplog.text.count("card loses any changes") == 1
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("is_final", [False, True])
+def test_a_program_that_starts_from_a_savepoint_is_warned_unless_that_ended_its_topology(is_final, caplog, tmp_path):
+    builder = TopologyBuilder("cards")
+    builder.set_spout("payments", IterableSpout([(7,)], outputs=["card"]))
+    builder.set_bolt("card", Card()).fields_grouping("payments", ["card"])
+    with LocalCluster(virtual_clock=True) as cluster:
+        running = cluster.submit(builder.create_topology())
+        running.wait_drained(60)
+        if is_final:
+            running.kill(savepoint=tmp_path / "saved")
+        else:
+            running.savepoint(tmp_path / "saved")
+    with LocalCluster(virtual_clock=True) as cluster:
+        cluster.submit(builder.create_topology(), start_from=tmp_path / "saved")
+    assert caplog.text.count("card loses any changes that calls have made since the savepoint") == (not is_final)
+
+
 def test_a_command_does_not_repeat_the_warnings_of_its_review():
     output = DeployOutput(as_json=True)
     output.announced.append("reviewed")
