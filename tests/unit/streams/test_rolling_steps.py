@@ -5,12 +5,23 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, timezone
 from decimal import Decimal
 from enum import Enum
+from statistics import median
 from uuid import UUID
 
 import pytest
 
 from kit.payments import FEATURES, HOUR, MINUTE, START, check_features, make_payments, pay, stream_job
-from rainband import EventTime, InvalidTopology, Refused, Sliding, UsageError, drive_topology, read_state
+from rainband import (
+    EventTime,
+    InvalidTopology,
+    LocalCluster,
+    Refused,
+    ReliableSpout,
+    Sliding,
+    UsageError,
+    drive_topology,
+    read_state,
+)
 from rainband.drpc import serve
 from rainband.sinks import FileSink
 from rainband.sources import FileSpout
@@ -107,6 +118,54 @@ def test_statistics_count_keys_and_quiet_ones_expire(config, tmp_path):
             job.advance(2)
         job.savepoint(tmp_path / "saved")
     assert {entry.key[0] for entry in read_state(tmp_path / "saved", "features")} == {"ann"}
+
+
+class BusyShop(ReliableSpout):
+    """Emits payments until their number is `due`. Each has a new buyer, and a lower amount."""
+
+    outputs = ("shop", "buyer", "amount", "at")
+    due = sent = 0
+
+    def event_time(self, values, stream):
+        return values[-1]
+
+    def next_tuple(self):
+        while self.sent < BusyShop.due:
+            self.emit(["bakery", self.sent, 1e6 - self.sent / 2, START + self.sent], message_id=self.sent)
+            self.sent += 1
+
+    def position(self):
+        return self.sent
+
+    def seek(self, position):
+        self.sent = position
+
+
+def list_checkpoint_sizes(rows_in_range, config, seconds=12):
+    """Return the bytes of the checkpoints while 50 payments a second push older ones out."""
+    BusyShop.due = rows_in_range
+    features = {"n": "count", "spent": ("amount", "sum"), "high": ("amount", "max"), "buyers": ("buyer", "distinct")}
+    builder = StreamBuilder("risk")
+    shops = builder.source(BusyShop()).key_by("shop")
+    shops.rolling({rows_in_range: features}, lateness_s=0, name="features").filter(lambda row: False).print()
+    sizes = {}
+    with LocalCluster(virtual_clock=True) as cluster:
+        running = cluster.submit(builder.create_topology(), config=config)
+        cluster.advance(4)
+        for _ in range(seconds):
+            BusyShop.due += 50
+            cluster.advance(1)
+            last = running.statistics().checkpoints.last
+            sizes[last.number] = last.bytes
+        assert running.state("features", "bakery")["aggregates"]["buyers"] == rows_in_range + 1
+    return list(sizes.values())
+
+
+@pytest.mark.slow
+@in_memory_and_on_disk
+def test_a_checkpoint_has_only_what_changed_however_many_rows_are_in_range(config):
+    few, many = (median(list_checkpoint_sizes(rows, config)) for rows in (300, 3000))
+    assert 1000 < many < 1.5 * few
 
 
 @in_memory_and_on_disk
