@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from rainband import Tuple
 from rainband.formats.json_writing import encode_objects, json_lines, json_objects
-from rainband.formats.plain import columns_of, runs_of
+from rainband.formats.plain import columns_of
 from rainband.state.hash_tables import survives_json
 from rainband.topology.table_rows import TableRows
 from rainband.topology.whole_rows import WHOLE_ROW
@@ -23,32 +23,28 @@ def encode_lines(tups: Sequence[Tuple], times: str | None) -> list[bytes]:
         return encode_table(tups, times)
     pieces: list[bytes] = []
     for start in range(0, len(tups), ROWS_AT_ONCE):
-        block = list(tups[start : start + ROWS_AT_ONCE])
-        rows = take_whole_rows(block)
-        if len(rows) == len(block):
-            pieces.append(encode_dicts(rows, times))
-        else:
-            pieces += [encode_run(list(run), times) for run in runs_of(block)]
+        pieces.append(encode_block(list(tups[start : start + ROWS_AT_ONCE]), times))
     return pieces
 
 
-def encode_run(tups: list[Tuple], times: str | None) -> bytes:
-    """Encode tuples that have the same fields."""
-    rows = take_whole_rows(tups)
-    if rows:
-        return encode_dicts(rows, times)
-    return json_lines(columns_of(tups), times)
-
-
-def take_whole_rows(tups: list[Tuple]) -> list[dict[str, Any]]:
-    """Return the dicts of the tuples, up to the first that is not a whole row."""
+def encode_block(tups: list[Tuple], times: str | None) -> bytes:
+    """Encode plain tuples by column if all have the same fields. Otherwise, dicts cost less than many short runs."""
+    if tups[0].get(WHOLE_ROW) is None and have_same_fields(tups):
+        return json_lines(columns_of(tups), times)
     rows: list[dict[str, Any]] = []
     for tup in tups:
         row = tup.get(WHOLE_ROW)
-        if row is None:
-            break
-        rows.append(row)
-    return rows
+        rows.append(tup.as_dict() if row is None else row)
+    return encode_dicts(rows, times)
+
+
+def have_same_fields(tups: list[Tuple]) -> bool:
+    fields: object = tups[0].fields
+    for tup in tups:  # compiled, a loop is faster than `all`
+        other: object = tup.fields
+        if other is not fields and other != fields:
+            return False
+    return True
 
 
 def encode_dicts(rows: list[dict[str, Any]], times: str | None) -> bytes:
