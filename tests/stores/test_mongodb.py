@@ -97,6 +97,35 @@ def position_after(spout, change=lambda: None):
         return read.reader.position
 
 
+def take_time(read):
+    return read.reader._take_complete_time()
+
+
+def test_the_time_of_a_quiet_collection_follows_the_oplog_but_never_passes_a_change(db, url):
+    spout = values(url, metadata=["timestamp"], event_time="timestamp")
+    db.rows.insert_one({"_id": -1})
+    with reading(spout) as read:
+        assert take_time(read) is None  # in the snapshot
+    position = position_after(spout)
+    written_at = datetime.now(UTC).timestamp()
+    db.rows.insert_many([{"_id": number} for number in range(300)])
+    with reading(spout) as quiet:
+        drain(quiet)
+        until(lambda: db.other.insert_one({}) and not quiet.read() and (take_time(quiet) or 0) > written_at + 1)
+    with reading(spout, position) as read:
+        for _ in range(29):
+            read.take(10)
+            assert take_time(read) is None
+        *_, last = read.take(10)
+        assert until(lambda: read.read() or take_time(read)) > last[-1].timestamp()
+
+
+def test_the_time_of_a_field_stands_still(url):
+    with reading(values(url, event_time="v")) as read:
+        drain(read)
+        assert take_time(read) is None
+
+
 def in_context(part):
     plan = keeping(MongoChanges("rows", url="mongodb://127.0.0.1/unused")).plan
     part.prepare(TopologyContext(plan, plan.tasks["keep"].start, report_error=(errors := []).append))
