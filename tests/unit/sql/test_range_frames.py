@@ -1,10 +1,12 @@
 """Constant RANGE frames, which keep totals instead of reading their rows again."""
 
+from collections import Counter
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from math import inf, nan
 
 import duckdb
+import pyarrow as pa
 import pytest
 
 from kit.payments import FEATURES, HOUR, MINUTE, as_sql_row, check_features, make_payments, pay, sql_job
@@ -85,6 +87,41 @@ def test_the_state_of_the_previous_release_is_converted(features, monkeypatch, t
         assert len(job.written()) == 71
         check_features(job.written()[earlier:], payments, features)
     assert "summary" not in {entry.name for entry in read_state(tmp_path / "saved", "features-tail")}
+
+
+BY_CARD = "PARTITION BY card ORDER BY paid"
+
+
+@pytest.mark.parametrize(
+    "call",
+    [
+        f"lag(epoch(paid)) OVER ({BY_CARD}) + rank() OVER ({BY_CARD})",
+        f"median(amount) OVER ({BY_CARD} RANGE INTERVAL 2 SECOND PRECEDING)",
+    ],
+    ids=["lag", "median"],
+)
+def test_frames_beside_another_call_keep_totals_too_and_are_converted(call, monkeypatch, tmp_path):
+    monkeypatch.setattr("rainband.sql.running.keep.SWEEP_AFTER_ROWS", 0)
+    payments, more = make_payments(50), f", {call} AS other"
+    with drive_topology(plan_as_before(FEATURES, monkeypatch, more)) as job:
+        send(job, payments[:15])
+        job.deploy(sql_job(FEATURES, more))
+        send(job, payments[15:22])
+        job.kill_worker()
+        send(job, payments[22:30])
+        job.savepoint(tmp_path / "saved")
+        send(job, payments[30:])
+        job.finish("payments")
+        written = job.written()
+    check_features(written, payments, FEATURES)
+    with duckdb.connect() as database:
+        database.register("payments", pa.Table.from_pylist(list(map(as_sql_row, payments))))
+        expected = [value for (value,) in database.sql(f"SELECT {call} FROM payments").fetchall()]
+    assert Counter([row["other"] for row in written]) == Counter(expected)
+    stored = Counter()
+    for entry in read_state(tmp_path / "saved", "features-tail"):
+        stored[entry.name] += entry.value["__copies"]
+    assert stored["summary"] < stored["ranges"] / 2
 
 
 COLUMNS = "id BIGINT, card TEXT, price DECIMAL(12, 2), weight DOUBLE, shop TEXT, paid TIMESTAMPTZ"
