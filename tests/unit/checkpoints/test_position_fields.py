@@ -1,10 +1,13 @@
 """The tasks of a spout never get each other's offsets, and spouts with partitions still change their tasks."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from kit.appended import ROWS
-from rainband import Bolt, LocalCluster, Refused, ReliableSpout, State, StatefulBolt, TopologyBuilder
-from rainband.checkpoints.position_fields import list_fields
+from rainband import Bolt, LocalCluster, RainbandError, Refused, ReliableSpout, State, StatefulBolt, TopologyBuilder
+from rainband.checkpoints.position_fields import find_common_fields, list_fields
+from rainband.worker.spouts import local_spout
 
 
 @pytest.mark.parametrize(
@@ -14,7 +17,8 @@ from rainband.checkpoints.position_fields import list_fields
         ({"line": 7, "file": "a.csv"}, ("file", "line")),
         ({"shard-0": 7}, ()),
         ({0: 7}, ()),
-        ({"east": 0, "west": 7.5, "north": None}, ()),
+        ({"page": 3, "row": 7}, ("page", "row")),
+        ({"last-id": 3, "s3_key": "a"}, ("last-id",)),
         ({}, ()),
         (7, ()),
     ],
@@ -23,8 +27,25 @@ def test_fields_are_told_from_partitions(position, fields):
     assert list_fields(position) == fields
 
 
+@pytest.mark.parametrize(
+    ("positions", "declared", "fields"),
+    [
+        ([{"page": 3, "row": 7}, {"page": 1, "row": 9}], (), ("page", "row")),
+        ([{"page": 3, "cursor": "x"}, {"page": 3}, {"done": True}], (), ("page",)),
+        ([{"page": 3}, {}, None], (), ("page",)),
+        ([{"east": 3, "north": 1}, {"west": 7}], (), ()),
+        ([{"east": 3, "west": 7}], (), ("east", "west")),
+        ([{"east": 3, "west": 7}], ("east", "west"), ()),
+        ([{"p0": 3, "p1": 0}, {"p0": 0, "p1": 7}], (), ()),
+    ],
+)
+def test_words_are_partitions_if_they_are_declared_or_belong_to_one_task(positions, declared, fields):
+    spout = SimpleNamespace(has_own_position=True, reads={"region": declared})
+    assert find_common_fields(spout, list(map(list_fields, positions))) == fields
+
+
 class Shards(ReliableSpout):
-    """Each task reads the list with its index, and names its offset by the pattern `key`."""
+    """Each task reads the list with its index, and names its offset by each word of the pattern `key`."""
 
     outputs = ("shard", "row")
     offset = 0
@@ -46,10 +67,10 @@ class Shards(ReliableSpout):
             self.offset += 1
 
     def position(self):
-        return {self.key: self.offset}
+        return dict.fromkeys(self.key.split(), self.offset)
 
     def seek(self, position):
-        self.offset = position.get(self.key, 0)
+        self.offset = position.get(self.key.split()[0], 0)
 
 
 class Note(Bolt):
@@ -96,8 +117,19 @@ def test_other_tasks_cannot_share_an_offset(deploy, before, after):
 
 
 @pytest.mark.slow
+def test_a_savepoint_that_lists_no_fields_is_checked_too(deploy, monkeypatch):
+    monkeypatch.setattr(local_spout, "list_fields", lambda *_: ())
+    deploy(2, key="page row")
+    with pytest.raises(RainbandError, match=r"returns 'page', 'row'.*--keep-state shards"):
+        deploy(3, key="page row")
+    deploy(2, key="page row")
+    assert has_seen_each_row_once()
+    assert deploy(3, key="page row", keep_state=["shards"]).statistics().components["shards"].tasks == 3
+
+
+@pytest.mark.slow
 def test_a_rebalance_is_refused_and_the_user_may_overrule(deploy):
-    running = deploy(2)
+    running = deploy(2, key="page row")
     with pytest.raises(Refused, match="shards cannot have 3 tasks"):
         running.rebalance(parallelism={"shards": 3})
     assert deploy(3, keep_state=["shards"]).statistics().components["shards"].tasks == 3
