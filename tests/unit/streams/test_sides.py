@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import os
+import threading
 from collections import Counter
 
 import pytest
@@ -216,3 +218,40 @@ def test_rows_wait_for_all_files_that_exist_at_the_start(tmp_path, follow, ages_
         assert running.emitted("scores") == [("v10",)] * 50
         notices = [one.error for one in running.errors()]
         assert ["v10.bin counts" in text and "v2.bin is newer" in text for text in notices] == [True] * is_told
+
+
+def yield_table():
+    yield from range(1, 2501)  # more than is read ahead
+
+
+def yield_for_ever():
+    yield from itertools.count(1)
+
+
+def yield_live_versions():
+    yield 1
+    threading.Event().wait()
+
+
+def find_versions_used(versions, idle_s, repeatable=False):
+    spout = IterableSpout(versions, repeatable=repeatable)
+    spout.idle_s = idle_s
+    builder = StreamBuilder("test")
+    latest = Latest(builder.source(spout, name="versions"), load=lambda row: row["value"])
+    builder.source(range(5)).map(lambda _, version: version, side=latest, name="used").map(str)
+    with LocalCluster(record=True) as cluster:
+        running = cluster.submit(builder.create_topology())
+        running.wait_until(lambda _: len(running.emitted("used")) == 5, 50)
+        return {int(version) for (version,) in running.emitted("used")}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("repeatable", [False, True])
+def test_rows_wait_for_the_end_of_a_finite_generator(repeatable):
+    assert find_versions_used(yield_table, idle_s=1e6, repeatable=repeatable) == {2500}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("versions", "idle_s"), [(yield_for_ever, 0.2), (yield_live_versions, 1e6)])
+def test_rows_do_not_wait_for_the_end_of_an_endless_generator(versions, idle_s):
+    assert min(find_versions_used(versions, idle_s)) >= 1
