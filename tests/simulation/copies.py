@@ -6,6 +6,7 @@ simulated.
 
 import shutil
 from concurrent.futures import Future
+from contextlib import suppress
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -16,12 +17,14 @@ from rainband.checkpoints.storage import Listing
 from rainband.errors import ClusterUnavailable, RainbandError
 from rainband.host.copy_store import COPIES, CopyStore, find_copy, read_copy
 from rainband.host.directories import STATE
+from rainband.host.overflow_folders import OVERFLOW, list_filled_folders
 from rainband.messaging.rpc import error_of
 from rainband.records.checkpoints import PassPart
 from rainband.records.copies import Addressee, ReadFile
 from rainband.records.heartbeats import DiskSpace
 from rainband.records.requests import Failure
 from rainband.supervisor.copies.keeper import CopyKeeper
+from rainband.supervisor.copies.overflow_sender import send_folder
 from rainband.supervisor.copies.relay import PartRelay
 from rainband.supervisor.copies.sending import OwnFiles
 from simulation.stateful import SimStateFiles
@@ -49,6 +52,10 @@ class HostDisk:
 
     def list_copies(self):
         return sorted(path for path in (self.state / COPIES).rglob("*") if path.is_file())
+
+    def list_overflowed(self):
+        """Return the lines of its overflow files."""
+        return [line for path in self.state.glob(f"{OVERFLOW}/*/*.jsonl") for line in path.read_text().splitlines()]
 
     def read(self, topology_id, name):
         """Return a file or its copy, as the supervisor does for a savepoint."""
@@ -161,11 +168,24 @@ class SimCopyService:
 
     def complete(self, beat, now):
         space = DiskSpace(0 if self.host.disk.is_full() else DISK_BYTES, DISK_BYTES)
-        return replace(self.relay.complete(beat, now), copy_port=COPY_PORT, machine=self.host.name, disk=space)
+        beat = replace(self.relay.complete(beat, now), filled_overflow=list_filled_folders(self.host.disk.state))
+        return replace(beat, copy_port=COPY_PORT, machine=self.host.name, disk=space)
 
     def follow(self, reply):
+        for move in reply.overflow_moves:
+            self.world.after(self.world.delay(), self.move_overflow, move)
         if (release := self.relay.follow(reply)) is not None:
             self.world.after(self.world.delay(), self.release, release)
+
+    def move_overflow(self, move):
+        def call(piece):
+            call_host(self.host, self.world.host(move.heir.supervisor), piece)
+            if self.world.loses():
+                raise ClusterUnavailable("the answer is lost")
+
+        if self.supervisor.running:
+            with suppress(RainbandError):  # Nimbus repeats the move
+                send_folder(self.host.disk.state, move, self.world.disk.cluster_id, call)
 
     def release(self, release):
         if self.supervisor.running:

@@ -54,6 +54,8 @@ class HostDrain:
         if world.options.copies:
             if not can_spare(world, host, list_stored_parts(world)):
                 world.wrong("A13", f"{host.name} is said to be drained, but it has the last copy of some state")
+            if host.disk.list_overflowed():
+                world.wrong("A13", f"{host.name} is said to be drained, but it has overflowed dead letters")
             host.disk.wipe()
         host.sent.clear()
         host.power_off()

@@ -4,19 +4,25 @@
 """
 
 import contextlib
+from random import Random
 
 import pytest
 
 from kit.placed import LONG
 from rainband.host import copy_store
+from rainband.host.overflow_folders import overflow_path
+from rainband.nimbus.hosts.overflow_hosts import OverflowHosts
 from rainband.records.drains import Drain
 from rainband.records.health import Verdict
 from rainband.records.requests import Done, GetStatistics, Kill
+from rainband.supervisor.copies import overflow_sender
 from rainband.topology.secrets import Secrets
 from simulation.campaign import run_seed
+from simulation.drains import HostDrain
 from simulation.faults import Fault
 from simulation.lost_hosts import draw_lost_hosts, list_left_copies, list_stored_parts
 from simulation.options import EDITION, Options
+from simulation.oracle import Violation
 from simulation.world import World, run, without_syncs
 
 SEEDS = range(1, 101 if LONG else 7)
@@ -138,3 +144,48 @@ def test_a_full_partner_drops_its_copies_and_health_says_so(start):
     assert list_left_copies(cluster.world) == []
     cluster.wait(8.0)
     assert cluster.explain_copies() == (2, [])
+
+
+LETTERS = [f"letter {number}" for number in range(9)]
+
+
+def advance_until(world, is_reached):
+    until = world.time + 120.0
+    while not is_reached():
+        assert world.time < until
+        world.advance(world.time + 1.0)
+
+
+def drain_overflowed_host(seed):
+    """Drain the host of a stateless job while answers get lost and a supervisor dies. Returns all letters."""
+    options = Options(seed, EDITION, supervisors=3, workers=1, roots=30, loss=0.05, copies=True)
+    dice = Random(seed)
+    with without_syncs(options), contextlib.closing(World(options, ())) as world:
+        world.begin()
+        advance_until(world, lambda: list(world.processes()))
+        owner = next(iter(world.processes())).host
+        folder = overflow_path(owner.disk.state, "t0", 0)
+        folder.mkdir(parents=True)
+        for number in range(3):
+            (folder / f"dead_letters-1-{number:08}.jsonl").write_text("\n".join(LETTERS[number::3]) + "\n")
+        world.advance(world.time + 4.0)
+        for host in world.hosts:
+            host.disk.cut_until = world.time + dice.uniform(4.0, 15.0)
+        victim, dies_in_s = dice.choice(world.hosts), dice.uniform(0.0, 10.0)
+        world.after(dies_in_s, victim.kill_supervisor)
+        world.after(dies_in_s + 1.0, victim.power_on)
+        HostDrain(world, owner, lasts=1000.0)
+        advance_until(world, lambda: owner.disk.was_replaced)
+        return sorted(line for host in world.hosts for line in host.disk.list_overflowed())
+
+
+@pytest.mark.parametrize("seed", range(1, 101 if LONG else 4))
+def test_a_drain_moves_each_overflowed_letter_once(seed, monkeypatch):
+    monkeypatch.setattr(overflow_sender, "PIECE_BYTES", 16)
+    assert drain_overflowed_host(seed) == LETTERS
+
+
+def test_a_drain_that_ignores_overflow_files_is_found(monkeypatch):
+    monkeypatch.setattr(OverflowHosts, "list_leaving", lambda hosts, supervisor: [])
+    with pytest.raises(Violation, match="has overflowed dead letters"):
+        drain_overflowed_host(1)

@@ -7,8 +7,10 @@ from kit.operations import features, scripts
 from kit.operations.actions import OPERATIONS
 from kit.operations.connectors import LineSpout, Results, Topic, read_pairs
 from kit.operations.features import Feature, Steps
+from kit.operations.systems import append_lines, read_lines
 from kit.paces import features as paced
 from kit.paces.world import Row, simplify
+from rainband import Bolt, TopologyBuilder
 from rainband.streams import StreamBuilder
 
 ON_DISK = {"topology.state.memory.mb": 16}
@@ -81,6 +83,39 @@ class ScriptJob:
         return {name: scripts.read_table(folder, name) for name in scripts.TABLES}
 
 
+class Echo(Bolt):
+    """Appends the number of each row to a file, and rejects every third row."""
+
+    def __init__(self, path):
+        self.path = path
+
+    def execute(self, tup):
+        append_lines(self.path, tup["n"])
+        if tup["n"] % 3 == 0:
+            raise ValueError(f"{tup['n']} is bad")
+
+
+class StatelessJob:
+    """A failure may repeat its rows and letters, so it gets only the planned operations that need no state."""
+
+    has_late_rows = False
+    first_tasks = 2
+    operations = ("deploy", "rescale", "drain", "undo_kill")
+    sorted_feature = "echo"
+    served = ()
+
+    def build_topology(self, folder):
+        builder = TopologyBuilder("job")
+        spout = LineSpout(Topic(folder / "a"), of=Row)
+        spout.max_retries = 0
+        builder.set_spout("a", spout)
+        builder.set_bolt("echo", Echo(folder / "results" / "echo")).shuffle_grouping("a")
+        return builder.create_topology()
+
+    def read_results(self, folder):
+        return {"echo": list(map(str, read_lines(folder / "results" / "echo")))}
+
+
 def adopt(paced_features):
     """Return those features of `kit.paces` whose results do not depend on when their rows arrive."""
     return {name: Feature(one.build) for name, one in paced_features.items() if one.promise is paced.Promise.SAME}
@@ -119,4 +154,5 @@ JOBS = {
     "on-disk": Job(
         select(TIMED | features.STEPS, "ttl_sorted", "outer_join", "sessions_collect", "rolling", "failing"), ON_DISK
     ),
+    "stateless": StatelessJob(),
 }

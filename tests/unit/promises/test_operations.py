@@ -11,8 +11,8 @@ from kit.operations.catalog import JOBS
 from kit.operations.runs import Run, draw_operations, find_differences
 from kit.operations.sites import VirtualSite
 
-# The jobs whose sources make the operations differ most. In CI, each other job has three operations.
-THOROUGH = ("histories", "seeded")
+# The jobs for which the operations differ most. In CI, each other job has three operations.
+THOROUGH = ("histories", "seeded", "stateless")
 SQL_JOBS = ("sql", "script")
 ADVICE = "give it a feature in tests/kit/operations"
 FAILURES = ("crash", "lose_host")
