@@ -11,7 +11,16 @@ from typing import Any, NamedTuple
 
 from rainband.client.states import StateReader
 from rainband.errors import UsageError, did_you_mean
-from rainband.state.key_text import READINGS_MAX, Key, freeze_form, needs_scan, parse_word, read_form, to_json_form
+from rainband.state.key_text import (
+    READINGS_MAX,
+    Key,
+    freeze_form,
+    needs_scan,
+    parse_word,
+    read_form,
+    split_key,
+    to_json_form,
+)
 from rainband.topology.plan import ComponentPlan, Plan
 
 WINDOW_START = "window_start"
@@ -23,6 +32,27 @@ class Found(NamedTuple):
 
     key: Key | None
     state: dict[str, Any]
+
+
+class KeyPrefix:
+    """The first parts of the keys that are wanted from a savepoint, as `words` and as their `readings`."""
+
+    def __init__(self, words: tuple[str, ...]) -> None:
+        forms = parse_words(words)
+        self.words = words
+        self.readings = [reading for form in forms for reading in read_form(form)]
+        # Stored keys are spelled only if no reading can equal them, because that costs more than loading them.
+        self._object_form = to_json_form(forms[0]) if needs_scan(forms[0]) else None
+
+    def begins(self, key: Key) -> bool:
+        """Whether the key begins with these parts."""
+        width = len(self.words)
+        return self._equals(key[:width]) or self._equals(split_key(key, is_bare=True)[:width])
+
+    def _equals(self, parts: Key) -> bool:
+        if parts in self.readings or tuple(map(str, parts)) == self.words:
+            return True
+        return self._object_form is not None and to_json_form(parts) == self._object_form
 
 
 def find_bolt(plan: Plan, name: str) -> ComponentPlan:
@@ -47,11 +77,16 @@ def has_window_starts(bolt: ComponentPlan) -> bool:
 
 
 def list_forms(words: Sequence[str], bolt: ComponentPlan) -> list[Key]:
-    """Return the keys in JSON form that the words may stand for. 17 is a number in the first place, and else text."""
+    """Return the keys of `bolt`, in JSON form, that the words may stand for."""
+    return [form for parts in parse_words(words) for form in arrange_parts(parts, bolt)]
+
+
+def parse_words(words: Sequence[str]) -> list[Key]:
+    """Return each way to read the words as JSON forms. 17 is a number in the first place, and else text."""
     if len(words) > WORDS_MAX:
         raise UsageError(f"a key has at most {WORDS_MAX} parts", "Put quotes around a part that has spaces")
     choices = [[word] if (parsed := parse_word(word)) == word else [parsed, word] for word in words]
-    return [form for parts in islice(product(*choices), READINGS_MAX) for form in arrange_parts(parts, bolt)]
+    return list(islice(product(*choices), READINGS_MAX))
 
 
 def list_forms_of_text(text: str, bolt: ComponentPlan) -> list[Key]:
