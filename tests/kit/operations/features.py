@@ -396,6 +396,7 @@ def query(text, is_updating=False):
 FRAME = "PARTITION BY k ORDER BY t RANGE BETWEEN INTERVAL 30 SECOND PRECEDING AND CURRENT ROW"
 SQL = {
     "sql_range": query(f"SELECT n, count(*) OVER w AS c, sum(n) OVER w AS m FROM a WINDOW w AS ({FRAME})"),
+    "sql_range_and_rank": query(f"SELECT n, rank() OVER w AS c, sum(n) OVER w AS m FROM a WINDOW w AS ({FRAME})"),
     "sql_totals": query("SELECT k, sum(n) AS total FROM a GROUP BY k", is_updating=True),
     "sql_failing": query("SELECT n, CAST(CASE WHEN n % 9 = 0 THEN 'x' ELSE '1' END AS INTEGER) AS m FROM a"),
 }
