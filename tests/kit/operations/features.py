@@ -234,8 +234,11 @@ def key_fields(job, *fields):
     return job.topic("bulk", event_time="t").key_by(*fields or "k")
 
 
-def window_fields(job, *fields):
-    return key_fields(job, *fields).window(Tumbling(60), lateness_s=LATENESS_S)
+MINUTES = Tumbling(60)
+
+
+def window_fields(job, *fields, window=MINUTES):
+    return key_fields(job, *fields).window(window, lateness_s=LATENESS_S)
 
 
 SHORTCUTS = {
@@ -243,6 +246,9 @@ SHORTCUTS = {
     "fields_agg": Feature(lambda job: window_fields(job).agg(CANDLE, **job.step())),
     "fields_min_by": Feature(lambda job: window_fields(job).min_by("n", **job.step())),
     "fields_two_keys": Feature(lambda job: window_fields(job, "k", "portion").agg(CANDLE, **job.step())),
+    "fields_sliding": Feature(
+        lambda job: window_fields(job, window=Sliding(120, every_s=60)).agg(CANDLE, **job.step())
+    ),
     "fields_final_agg": Feature(lambda job: key_fields(job).agg({"total": ("n", "sum")}, **job.step()).final()),
     "fields_final_max_by": Feature(lambda job: key_fields(job).max_by("n", **job.step()).final()),
 }

@@ -65,7 +65,7 @@ def test_keyed_steps_take_their_shortcuts(tmp_path):
         workers = site.cluster.do(lambda engine: engine.running_workers())
         bolts = [bolt for worker in workers for bolt in worker.wiring.stateful.values()]
         absorbing = {bolt.emitter.component for bolt in bolts if bolt.stats.absorbed}
-    assert absorbing >= {"fields_agg-2", "fields_min_by-2", "fields_final_max_by-2"}
+    assert absorbing >= {"fields_agg-2", "fields_min_by-2", "fields_sliding-2", "fields_final_max_by-2"}
 
 
 @pytest.mark.slow
