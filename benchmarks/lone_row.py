@@ -27,11 +27,12 @@ from confluent_kafka import KafkaError, Message
 
 from benchmarks.results import Result, WrongCount
 from rainband import Topology, Tuple
-from rainband.clock import VirtualClock
+from rainband.connectors.kafka.source import offsets as watching
+from rainband.connectors.kafka.source import source
+from rainband.core.clock import VirtualClock
 from rainband.local.engine import Engine, RunOptions
 from rainband.sinks import KafkaSink
 from rainband.sources import KafkaSpout
-from rainband.sources.kafka import source, watching
 from rainband.streams import StreamBuilder
 from rainband.topology.secrets import Secrets
 

@@ -16,7 +16,7 @@ import zmq
 
 from benchmarks.results import WrongCount
 from rainband.messaging.keys import cluster_keys
-from rainband.messaging.sockets import endpoint, split_address
+from rainband.messaging.zeromq.sockets import endpoint, split_address
 from rainband.records.checkpoints import FORMAT, CheckpointPart, PassPart
 from rainband.records.heartbeats import (
     HeartbeatReply,

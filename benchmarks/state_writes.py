@@ -8,9 +8,9 @@ from __future__ import annotations
 from random import Random
 
 from benchmarks.results import Result
-from rainband.checkpoints.file_chain import FileChain
-from rainband.checkpoints.files import SINK
-from rainband.checkpoints.snapshot import Snapshot
+from rainband.runtime.checkpoints.file_chain import FileChain
+from rainband.runtime.checkpoints.files import SINK
+from rainband.runtime.checkpoints.snapshot import Snapshot
 from rainband.state.fingerprints import StoredClasses
 from rainband.state.rows import Rows
 

@@ -64,7 +64,7 @@ def leave(code: int) -> NoReturn:
         close_process_pools()
         atexit._run_exitfuncs()
         if "concurrent.futures.thread" in sys.modules:
-            from rainband.host.thread_pools import finish_thread_pools
+            from rainband.runtime.host.thread_pools import finish_thread_pools
 
             finish_thread_pools(POOLS_S)
         for stream in (sys.stdout, sys.stderr):

@@ -6,8 +6,8 @@ import json
 import re
 from pathlib import Path
 
-from rainband.config.options import OPTIONS, Option
-from rainband.config.sources import TRUTHS
+from rainband.core.config.options import OPTIONS, Option
+from rainband.core.config.sources import TRUTHS
 
 ROOT = Path(__file__).resolve().parents[1]
 FOLDER = ROOT / "deploy" / "chart" / "files"

@@ -21,8 +21,9 @@ from random import Random
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "tests"))
 
 from kit import arrow_json as kit
-from rainband.formats import Fields, JoinedLines, nested_keys
+from rainband.formats import Fields, JoinedLines
 from rainband.formats.arrow_json import scanning, writing
+from rainband.formats.json import nested_keys
 
 SANITIZERS = ("-g", "-O1", "-fsanitize=address,undefined", "-fno-sanitize-recover=all")
 ALLOCATIONS_MAX = 300

@@ -20,8 +20,8 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "tests"))
 
 from kit.json_values import make_value
 from kit.twins import compiled_twins, exercise_cells
-from rainband.messaging import packing
-from rainband.state import hash_tables
+from rainband.messaging.codec import packing
+from rainband.state.copying import hash_tables
 from rainband.worker.flow import cells
 
 SCALARS = (None, True, 0, -33, 300, -(1 << 63), 1 << 40, 0.5, "", "word", "é" * 20, "x" * 300, b"\x00", b"y" * 256)

@@ -11,7 +11,7 @@ from servers.cassandra import Cassandra
 from benchmarks.results import WrongCount
 from benchmarks.sinks import ROWS
 from benchmarks.stores import cpu, memory
-from rainband.connections.cassandra import REQUESTS_AT_ONCE
+from rainband.connectors.cassandra.connection import REQUESTS_AT_ONCE
 from rainband.sinks import CassandraSink
 
 FEW_ROWS = 100_000  # so many may wait for a sink, so fewer would not show its limit

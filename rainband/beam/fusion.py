@@ -22,10 +22,10 @@ from apache_beam.transforms import trigger, window
 from apache_beam.transforms.core import DoFnInfo
 
 from rainband.beam import refusals
-from rainband.beam.bundles import HEAD
 from rainband.beam.chunks import LANES
 from rainband.beam.connectors import SINK, SPOUT, connector_of
 from rainband.beam.names import name_of, names_of
+from rainband.beam.operators.bundles import HEAD
 from rainband.beam.outputs import OUTPUT
 from rainband.beam.scripted import script_of, script_of_clock
 from rainband.beam.stages import TEST_CLOCK, Edge, Kind, Route, Side, Stage

@@ -19,8 +19,8 @@ from apache_beam.utils.timestamp import Timestamp
 from apache_beam.utils.windowed_value import PaneInfoTiming
 
 from rainband import UsageError, ValueRefused
-from rainband.beam.bundles import Bundles
 from rainband.beam.chunks import CHUNK_BYTES, pack, row_of
+from rainband.beam.operators.bundles import Bundles
 from rainband.beam.stages import Edge, Route
 from rainband.groupings.bucket_keys import bucket_key
 

@@ -11,9 +11,9 @@ from apache_beam.metrics.metric import MetricsFilter
 from apache_beam.runners.runner import PipelineResult, PipelineState
 
 from rainband import NotReached, Refused, Running, TopologyFailed, TopologyNotFound
-from rainband.beam.bundles import log
-from rainband.beam.failures import Failures
 from rainband.beam.metrics import LATE, Totals
+from rainband.beam.operators.bundles import log
+from rainband.beam.operators.failures import Failures
 from rainband.beam.stages import METRICS
 
 

@@ -17,11 +17,11 @@ from apache_beam.transforms.environments import EmbeddedPythonEnvironment
 from rainband import Refused, UsageError
 from rainband.beam import launching
 from rainband.beam.assembly import topology_of
-from rainband.beam.bundles import log
-from rainband.beam.failures import Failures
 from rainband.beam.files import prepare_for_cluster, prepare_panes
 from rainband.beam.fusion import Fused, Fusion
 from rainband.beam.key_classes import key_classes
+from rainband.beam.operators.bundles import log
+from rainband.beam.operators.failures import Failures
 from rainband.beam.refusals import check_applied
 from rainband.beam.result import RainbandResult
 from rainband.beam.session import imported_versions, plain_options, save_session

@@ -18,8 +18,8 @@ from apache_beam.utils.windowed_value import create
 
 from rainband import Tuple
 from rainband.beam.chunks import pack, unpack
-from rainband.beam.operator import StageOperator
-from rainband.beam.records import Name
+from rainband.beam.operators.operator import StageOperator
+from rainband.beam.operators.records import Name
 from rainband.beam.times import MAX, MIN
 
 STEP_S = 0.2

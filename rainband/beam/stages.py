@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import Any
 
-from rainband.beam.failures import Failures
+from rainband.beam.operators.failures import Failures
 
 BUDGET = "topology.state.memory.mb"
 METRICS = "metrics"

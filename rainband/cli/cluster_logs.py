@@ -7,9 +7,9 @@ from datetime import datetime
 
 from rainband.cli.text.output import print_note, print_result
 from rainband.client.blobs import Control
-from rainband.client.logs import search_logs
+from rainband.client.monitoring.logs import search_logs
 from rainband.client.running import Running
-from rainband.clock import SystemClock
+from rainband.core.clock import SystemClock
 from rainband.errors import TopologyNotFound, UsageError, did_you_mean
 from rainband.records.logs import LINES_MAX, LogEntry, LogQuery
 

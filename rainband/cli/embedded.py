@@ -13,7 +13,7 @@ from rainband.cli.text.output import one_line, print_note
 from rainband.errors import RainbandError, UsageError
 
 if TYPE_CHECKING:
-    from rainband.config.settings import Config
+    from rainband.core.config.settings import Config
     from rainband.drpc.server import DRPCServer
     from rainband.supervisor.embedded import EmbeddedCluster, Ended
 
@@ -24,7 +24,7 @@ OWN_KEYS = ("state.dir", "nimbus.host", "nimbus.port", "nimbus.seeds", "supervis
 
 def embedded_cluster(config: Config, supervisors: int, slots: int | None, verbose: bool) -> EmbeddedCluster:
     """The cluster of `up`, not started yet. Raises UsageError."""
-    from rainband.config.sources import expand_home
+    from rainband.core.config.sources import expand_home
     from rainband.supervisor.embedded import EmbeddedCluster
 
     shared = {key: value for key, value in config.plain().items() if key not in OWN_KEYS}

@@ -57,7 +57,7 @@ def storm_options(command: Callable[..., Any]) -> Callable[..., Any]:
     @click.option("--resources", metavar="DIR", help="Flux: the folder with the scripts of shell components.")
     @wraps(command)
     def with_storm(*, target: str, settings: tuple[str, ...], **others: Any) -> Any:
-        from rainband.config.options import OPTIONS
+        from rainband.core.config.options import OPTIONS
 
         kind = kind_of(Path(target))
         kinds = {"environment": STREAMPARSE, "filter": FLUX, "env_filter": FLUX, "resources": FLUX}
@@ -75,6 +75,6 @@ def storm_options(command: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def _typed(value: object) -> object:
-    from rainband.config.sources import from_json
+    from rainband.core.config.sources import from_json
 
     return {"True": True, "False": False}.get(value, from_json("-c", value)) if isinstance(value, str) else value

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import click
 
 if TYPE_CHECKING:
-    from rainband.config.settings import Config
+    from rainband.core.config.settings import Config
 
 OPEN_FILES_MIN = 1024
 
@@ -17,7 +17,7 @@ def log_to_stderr(verbose: bool, config: Config | None = None) -> None:
     """Send the log to stderr, with time stamps. A daemon gives its `config`, and then never waits for the reader."""
     import logging
 
-    from rainband.logs import lines, output
+    from rainband.core.logs import lines, output
 
     if config is None:
         handler = logging.StreamHandler()

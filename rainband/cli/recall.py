@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from rainband.config.sources import expand_home
+from rainband.core.config.sources import expand_home
 from rainband.errors import UsageError
 
 DIRECTORY = "~/.rainband/up"

@@ -73,7 +73,7 @@ def list_requirements(
         raise UsageError("--wheels was given, but the topology requires no packages", "Add --requirements FILE")
     if not lines and not wheels:
         return listed
-    from rainband.supervisor import environments
+    from rainband.supervisor.code import environments
 
     if not (named or wheels or environments.find_uv()):
         warn(f"the packages that {origin} lists are not installed without uv: pip install uv")
@@ -92,7 +92,7 @@ def _add_file(listed: ListedRequirements, file: Path, script: Path, warn: Callab
     """Add the packages of one file. Those of a project come from its lock, if that satisfies them."""
     from rainband.packaging.locks import LOCK, find_lock
     from rainband.packaging.requirements import read_requirements
-    from rainband.supervisor.environments import build_wheel, export_lock, is_for_this_host
+    from rainband.supervisor.code.environments import build_wheel, export_lock, is_for_this_host
 
     newest = "so the job gets the newest versions that are allowed, which you may not have tested"
     untested = f"{newest}. Run: uv lock"
@@ -136,7 +136,7 @@ def _export_if_satisfying(lock: Lock) -> str | None:
     """Return the export of a lock, or None if it does not satisfy the dependencies of its project."""
     from rainband.packaging.locks import parse_export
     from rainband.packaging.requirements import HASH, package_in
-    from rainband.supervisor.environments import export_lock, is_for_this_host, resolve_project
+    from rainband.supervisor.code.environments import export_lock, is_for_this_host, resolve_project
 
     with contextlib.suppress(Refused):
         return export_lock(lock.project, check=True)
@@ -160,7 +160,7 @@ def install_listed(listed: ListedRequirements) -> list[str]:
     if not listed.lines and not listed.built_wheels:
         return []
     from rainband.packaging.requirements import EXCLUDED, OVERRIDDEN, cache_folder
-    from rainband.supervisor import environments
+    from rainband.supervisor.code import environments
 
     pinned = environments.resolve(listed.lines, listed.directory) if listed.lines else []
     pinned += listed.built_wheels.keys()

@@ -5,15 +5,15 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
-from rainband.checkpoints.going_back import warn_of_lost_calls
 from rainband.cli.text.output import print_error, print_note, print_result
-from rainband.client.backups import Restorer
-from rainband.client.restore_selection import RestoreSelection
-from rainband.client.stored_states import lineage_of, moment
-from rainband.client.table_notes import table_notes
+from rainband.client.backups.archive import Restorer
+from rainband.client.backups.restore_selection import RestoreSelection
+from rainband.client.backups.stored_states import lineage_of, moment
+from rainband.client.deploys.table_notes import table_notes
 from rainband.errors import ClusterUnavailable, RainbandError, Refused
 from rainband.records.backups import TopologyBackup
 from rainband.records.statistics import Topologies
+from rainband.runtime.compatibility.rewinds import warn_of_lost_calls
 from rainband.topology.plan import Plan
 
 

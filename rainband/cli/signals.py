@@ -6,7 +6,7 @@ import contextlib
 import signal
 from collections.abc import Callable, Iterator
 
-from rainband.host.signals import handle_signals
+from rainband.runtime.host.signals import handle_signals
 
 
 def find_stop_signals() -> list[signal.Signals]:

@@ -7,12 +7,12 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
-from rainband.checkpoints.mapping import savepoint_of_positions
 from rainband.client.blobs import Control, expect
 from rainband.errors import Refused, TopologyNotFound, TopologyUnreadable
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.deploys import FetchState, GetVersions, KeptVersion, Versions
 from rainband.records.requests import Savepoint
+from rainband.runtime.compatibility.mapping import savepoint_of_positions
 from rainband.topology.plan import Plan
 
 

@@ -31,7 +31,8 @@ BUILT_IN = {
         _traits=Traits(reads_files=True),
         source_options={
             "path": Option(
-                "File", "A file, a folder, a pattern such as `logs/*.csv`, or an address such as `s3://bucket/day`."
+                "File",
+                "A file, a folder, a pattern such as `core/logs/*.csv`, or an address such as `s3://bucket/day`.",
             ),
             "follow": Option("Keep reading new lines and files", "Otherwise the source ends with the last file."),
         },

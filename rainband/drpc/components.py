@@ -12,7 +12,7 @@ import msgspec
 from rainband import Bolt, FailTuple, Spout, TopologyContext, Tuple
 from rainband.drpc.link import ServerLinks
 from rainband.errors import EmitRefused, UsageError
-from rainband.state.input_copies import InputCopier
+from rainband.state.copying.input_copies import InputCopier
 
 BEGIN, FINISH, DROP = "begin", "finish-", "drop"
 REQUEST_ID = re.compile(r"\d+-[0-9a-f]{16}-\d+")

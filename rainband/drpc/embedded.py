@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from rainband.config.settings import Config
+from rainband.core.config.settings import Config
 from rainband.drpc.client import PORT, Server
 from rainband.drpc.server import MAX_WAITING, DRPCServer
 from rainband.errors import Refused
-from rainband.messaging.sockets import is_loopback
+from rainband.messaging.zeromq.sockets import is_loopback
 
 HOST = "127.0.0.1"
 SERVERS = "topology.drpc.servers"

@@ -12,7 +12,7 @@ from types import NoneType
 from typing import Any
 from uuid import UUID
 
-from rainband.formats.embedded_json import parse_json
+from rainband.formats.json.embedded import parse_json
 from rainband.formats.plain import NanoTime, plain
 from rainband.messaging.json_text import JsonText
 

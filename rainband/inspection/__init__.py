@@ -5,5 +5,5 @@
     query_rows     decodes the pages and records of a query's steps
     stand_ins      unpickles instances of the job's classes as dicts
 
-It only reads. Edits are applied by workers: see `checkpoints/key_edits.py`.
+It only reads. Edits are applied by workers: see `runtime/checkpoints/key_edits.py`.
 """

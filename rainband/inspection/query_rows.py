@@ -12,9 +12,9 @@ import pyarrow as pa
 
 from rainband.inspection.newest_rows import NewestRows
 from rainband.sql.plan import ARRIVAL, DUE, HASH, LAST, SEQUENCE, WEIGHT
-from rainband.sql.running.failures import Failed
-from rainband.sql.running.hold import Piece
-from rainband.sql.running.sessions import CLOSED
+from rainband.sql.running.operators.append_only import Piece
+from rainband.sql.running.operators.failures import Failed
+from rainband.sql.running.operators.sessions import CLOSED
 from rainband.sql.running.tables import Arrow, from_bytes
 from rainband.windows.rolling import list_stored_rows
 

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from types import FrameType
 
-from rainband.clock import SystemClock
+from rainband.core.clock import SystemClock
 from rainband.local.drivers import CallerDriver
 
 EARLY_S = 0.01  # the timer and the clock may disagree a little

@@ -11,9 +11,9 @@ from threading import get_ident
 from typing import Any, Generic, Protocol, TypeVar
 
 from rainband.client.running import sleep
-from rainband.clock import SystemClock, VirtualClock
+from rainband.core.clock import SystemClock, VirtualClock
+from rainband.local.ending.last_checkpoint import hurry_last_checkpoint
 from rainband.local.engine import Engine
-from rainband.local.last_checkpoint import hurry_last_checkpoint
 from rainband.records.heartbeats import HELD_ROWS, HELD_S
 from rainband.worker.flow.emitters import EMITS_MAX
 from rainband.worker.offloop.tracing import with_callers_trace

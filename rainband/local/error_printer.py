@@ -9,10 +9,10 @@ import logging
 import sys
 from contextlib import suppress
 
+from rainband.core.logs.lines import USER_ERRORS, about
 from rainband.errors.passwords import without_passwords
-from rainband.logs.lines import USER_ERRORS, about
-from rainband.metrics.causes import cause_in
 from rainband.records.heartbeats import ErrorRecord
+from rainband.runtime.health.error_causes import cause_in
 
 
 class ErrorPrinter:

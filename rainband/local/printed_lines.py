@@ -9,8 +9,8 @@ from contextlib import suppress
 from itertools import groupby
 from pathlib import Path
 
-from rainband.logs.lines import STREAMS, parsed
-from rainband.supervisor.log_copier import Position, next_lines
+from rainband.core.logs.lines import STREAMS, parsed
+from rainband.supervisor.logs.copier import Position, next_lines
 
 LOG_SETTINGS = {"log.format": "json"}  # only this format tells printed lines from logged ones
 LOOK_S = 0.1

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
-from rainband.checkpoints.files import MemoryStateFiles
+from rainband.runtime.checkpoints.files import MemoryStateFiles
 
 MEMORY_BYTES = 128 << 20
 LARGE_BYTES = 1 << 20

@@ -8,11 +8,11 @@ from contextlib import closing
 from pathlib import Path
 
 from rainband.client.running import sleep
-from rainband.clock import SystemClock
-from rainband.cluster.sqlite_store import FILE, SqliteStore
+from rainband.core.clock import SystemClock
 from rainband.errors import StateLocked
 from rainband.nimbus.checkpointing.checkpoint_records import read_checkpoint
 from rainband.nimbus.entries import read_entries
+from rainband.nimbus.store.sqlite_store import FILE, SqliteStore
 from rainband.records.checkpoints import Checkpoint
 from rainband.supervisor import disk, processes
 from rainband.topology.plan import Plan

@@ -9,10 +9,10 @@ from __future__ import annotations
 from typing import Any
 
 from rainband.build import VERSION
-from rainband.topology.basis import make_digest
 from rainband.topology.graph import Topology
 from rainband.topology.plan import Plan, consumers_of
 from rainband.topology.rules.scheduled_runs import find_reread_components
+from rainband.topology.traits.basis import make_digest
 
 
 def with_table_versions(topology: Topology) -> Topology:

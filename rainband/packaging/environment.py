@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from types import FrameType
 
-from rainband.packaging.located import is_installed, is_taken
+from rainband.packaging.module_paths import is_installed, is_taken
 
 # These read on behalf of their caller, as os.getenv, os.environ.get and os.path.expandvars do.
 ACCESSORS = (__name__, "os", "collections.abc", "_collections_abc", "posixpath")

@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from rainband.packaging.located import is_installed
+from rainband.packaging.module_paths import is_installed
 from rainband.packaging.source_scan import scan_source
 from rainband.packaging.variable_scan import resolve_imports
-from rainband.topology.module_files import find_module
+from rainband.topology.code.module_files import find_module
 
 
 def find_lazy_files(root: Path) -> Iterator[Path]:

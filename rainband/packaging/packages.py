@@ -5,9 +5,9 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from rainband.config.settings import Config
+from rainband.core.config.settings import Config
 from rainband.errors import UsageError
-from rainband.topology.module_files import find_module
+from rainband.topology.code.module_files import find_module
 from rainband.topology.plan import Plan
 
 PACKAGES = "topology.packages"
@@ -26,7 +26,7 @@ def find_outermost(module: str) -> str:
 
 def list_package_files(plan: Plan) -> dict[str, Path]:
     """Return the files by their names in the upload. Raises UsageError, and what `project_files` raises."""
-    from rainband.packaging.located import is_taken
+    from rainband.packaging.module_paths import is_taken
     from rainband.packaging.project import project_files
 
     files: dict[str, Path] = {}

@@ -18,7 +18,7 @@ from pathlib import Path
 from types import FunctionType, ModuleType
 from typing import Any
 
-from rainband.packaging.left_behind import NEVER_TRUE
+from rainband.packaging.unimported_modules import NEVER_TRUE
 
 NEW_VALUE = r"(literal|(rainband[.\w]*|component|builtins\.(dict|list|set))\(\)).*"
 HARMLESS = re.compile(

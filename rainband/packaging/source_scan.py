@@ -7,7 +7,7 @@ import warnings
 from contextlib import suppress
 from functools import lru_cache
 
-from rainband.packaging.left_behind import NEVER_TRUE
+from rainband.packaging.unimported_modules import NEVER_TRUE
 from rainband.packaging.variable_scan import VariableScan, list_imports
 
 

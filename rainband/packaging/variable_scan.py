@@ -15,7 +15,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from importlib.util import resolve_name
 
-from rainband.packaging.left_behind import NEVER_TRUE
+from rainband.packaging.unimported_modules import NEVER_TRUE
 
 BODY, WORKERS, UNKNOWN = "<body>", "<workers>", "<unknown>"
 IMPORTING = ("import_module", "__import__", "files")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from rainband import ListState, StatefulBolt, Tuple
-from rainband.durations import Seconds, in_seconds
+from rainband.core.durations import Seconds, in_seconds
 from rainband.patterns.match import Match
 from rainband.patterns.operator import PatternOperator
 from rainband.patterns.pattern import Pattern

@@ -13,7 +13,7 @@ from rainband import ListEditor, Operator, Scope, Tuple
 from rainband.patterns.attempts import Matcher
 from rainband.patterns.bundles import first_attempt, first_of, first_tuple, merged, size_of, without_first
 from rainband.patterns.pattern import Pattern
-from rainband.state.input_copies import InputCopier
+from rainband.state.copying.input_copies import InputCopier
 
 OLDEST: Final = "oldest"
 ALL: Final = 1 << 60

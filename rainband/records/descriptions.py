@@ -9,7 +9,7 @@ from functools import cache
 from importlib import import_module
 from itertools import pairwise
 
-from rainband.hints import read_annotations
+from rainband.core.hints import read_annotations
 from rainband.records.heartbeats import TASK_MEASURES
 from rainband.records.history import ComponentPoint
 from rainband.records.statistics import ComponentStatistics, TaskStatistics

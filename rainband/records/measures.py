@@ -1,8 +1,9 @@
 """The kinds of statistics that a task reports. Each field of `TaskCount` is annotated with one.
 
-A kind says whether the value outlives its worker, how the tasks of a component are merged, and whether the raw value
-is shown. Everything else is derived from it: sums (`metrics/sums.py`), the fields of `TaskStatistics` and
-`ComponentStatistics` that have the same name (`metrics/summary.py`), and Prometheus metrics (`ui/metric_names.py`).
+A kind says whether the value outlives its worker, how the tasks of a component are merged, and whether the raw value is
+shown. Everything else is derived from it: sums (`nimbus/reporting/report_sums.py`), the fields of `TaskStatistics` and
+`ComponentStatistics` that have the same name (`core/metrics/summary.py`), and Prometheus metrics
+(`ui/metric_names.py`).
 """
 
 from __future__ import annotations
@@ -11,8 +12,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import KW_ONLY, dataclass
 from typing import Any
 
+from rainband.core.hints import read_field_types
 from rainband.errors.passwords import without_passwords
-from rainband.hints import read_field_types
 from rainband.models import field_names
 
 
@@ -80,7 +81,7 @@ class Text(Measure):
 
 @dataclass(frozen=True, kw_only=True)
 class Histogram(Measure):
-    """Counts by bucket (`metrics/histogram.py`), which only grow. Statistics show their quantiles."""
+    """Counts by bucket (`core/metrics/histogram.py`), which only grow. Statistics show their quantiles."""
 
     is_cumulative: bool = True
     is_merged: bool = False

@@ -1,4 +1,4 @@
-"""The requests and orders that start spare workers ahead of a pause. See `supervisor/spares.py`."""
+"""The requests and orders that start spare workers ahead of a pause. See `supervisor/slots/spares.py`."""
 
 from __future__ import annotations
 

@@ -12,8 +12,8 @@ from rainband.formats.encoding import MESSAGE_FORMATS, checked_format
 from rainband.sinks.keys import field_names, key_json, key_text
 from rainband.sinks.messages import Message, Outcome
 from rainband.sinks.needed_columns import require_columns
-from rainband.sinks.refusals import encode_batch
-from rainband.topology.divisions import ONE_WRITER
+from rainband.sinks.refused_rows import encode_batch
+from rainband.topology.traits.divisions import ONE_WRITER
 
 PAUSES_S = (0.02, 0.05, 0.1, 0.2, 0.4, 0.8, 1.0, 1.0)  # after throttled requests in a row. Then the write fails
 

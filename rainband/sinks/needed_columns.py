@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from rainband import Tuple
-from rainband.topology.whole_rows import WHOLE_ROW
+from rainband.topology.rows.whole_rows import WHOLE_ROW
 
 
 def require_columns(tups: Sequence[Tuple], names: Sequence[str]) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from math import inf
 
-from rainband.formats.items import ItemSplitter, Run
+from rainband.formats.json.items import ItemSplitter, Run
 
 FIRST_MESSAGES = 20
 FIRST_S = 5.0  # after the first message. On a quiet feed, the others may take hours

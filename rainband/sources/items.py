@@ -9,7 +9,7 @@ from typing import Any
 
 from rainband.formats import Json
 from rainband.formats.fields import Decoded
-from rainband.formats.items import ItemSplitter, Run, splitter_of
+from rainband.formats.json.items import ItemSplitter, Run, splitter_of
 from rainband.sources.contract import Block, SourceContext
 
 Decode = Callable[[list[Any], list[int]], list[Decoded]]  # gets records, and the index of each one's message

@@ -16,7 +16,7 @@ from rainband.formats import Decoder, Fields
 from rainband.sources.contract import Block, Reader, Source, SourceContext
 from rainband.sources.iterables import AsTheyAre
 from rainband.sources.spout import Model, SourceSpout
-from rainband.topology.divisions import ONE_PARTITION
+from rainband.topology.traits.divisions import ONE_PARTITION
 
 LOOK_S = 0.01
 UNREAD_S = 30.0  # after which `put` stops waiting for a job to start

@@ -21,8 +21,8 @@ from rainband.records.outline import Outline, OutlineStep
 from rainband.sql.connectors import traits_of
 from rainband.sql.plan import VIEW, Branch, Revising, Stage, Table
 from rainband.sql.planning.aliases import unescaped
+from rainband.sql.planning.changelogs import DELETE
 from rainband.sql.planning.script import Output, Script
-from rainband.sql.planning.writing import DELETE
 from rainband.sql.syntax import Node
 
 NAMED_MAX = 3  # steps in a label

@@ -11,9 +11,9 @@ from typing import NamedTuple
 
 from rainband.sql.connectors import is_ordered
 from rainband.sql.plan import TIME, Branch, Holding, Ordering, Revising, Revision, Stage, Table
+from rainband.sql.planning.aggregation.windows import BOUNDS
 from rainband.sql.planning.aliases import unescaped
 from rainband.sql.planning.script import Output
-from rainband.sql.planning.windows import BOUNDS
 
 Key = frozenset[str]
 StatefulStep = Stage | Revising

@@ -18,6 +18,6 @@ An `Operator` drives a kind of bolt from outside, so that it can be compiled, an
 subclasses. Timers are stored by key, so that they move with their keys. In memory, all timers of one time share one
 entry of the heap.
 
-Holds, and timers on real time, checkpoints and side inputs, are all rows like those of timers (`waits.py`), so they
-need no format or protocol of their own.
+Holds, and timers on real time, checkpoints and side inputs, are all rows like those of timers (`backend/waits.py`), so
+they need no format or protocol of their own.
 """

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from pkgutil import resolve_name
 
-from rainband.fingerprints.classes import can_change, fingerprint_class, name_of
+from rainband.core.fingerprints.classes import can_change, fingerprint_class, name_of
 from rainband.models import field_names
 from rainband.records.checkpoints import StoredClass
 from rainband.state.pickles import Reducers, own_hooks

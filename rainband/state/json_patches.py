@@ -15,7 +15,7 @@ from typing import Any, Union, get_args, get_origin
 
 import msgspec
 
-from rainband.hints import read_field_types, remove_notes
+from rainband.core.hints import read_field_types, remove_notes
 from rainband.models import NAMED_TUPLE, PYDANTIC, TYPED_DICT, family_of, field_names, set_fields, values_by_field
 
 JSON_SCALARS = (str, int, float, bool, NoneType)

@@ -10,7 +10,7 @@ KEPT_BY_KEY = frozenset(("_open", "_sessions", "_last_closed", "_since", "_lefts
 TIMERS = "<timers>"
 PIECES = "<pieces>"  # followed by the name of a ListState: see disk/long_lists.py
 TASK_KEY = "<task {}>"  # owns the timers and holds of calls without a key
-TIMER_PARTS = "<timers"  # how the names of all parts begin whose rows are ((key, name), time): see waits.py
+TIMER_PARTS = "<timers"  # how the names of all parts begin whose rows are ((key, name), time): see backend/waits.py
 
 
 class PairKey(NamedTuple):

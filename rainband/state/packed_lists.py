@@ -20,8 +20,8 @@ from uuid import UUID
 
 import msgspec
 
-from rainband.messaging.columns import columns_of, columns_of_dicts, is_native, types_of, zones_of
-from rainband.topology.table_rows import TableRows
+from rainband.messaging.codec.columns import columns_of, columns_of_dicts, is_native, types_of, zones_of
+from rainband.topology.rows.table_rows import TableRows
 
 VALUES_MIN = 16  # fewer are pickled faster one by one
 ROWS_AT_ONCE = 512  # they stay in the processor's cache

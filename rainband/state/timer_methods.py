@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from rainband.clock import to_seconds
+from rainband.core.clock import to_seconds
 from rainband.errors import StateRefused, UsageError, ValueRefused
+from rainband.state.backend.tables import Call
+from rainband.state.backend.timers import Timers
 from rainband.state.rows import ABSENT
+from rainband.state.runtime_warnings import TWENTY_YEARS_S, TimerWatch
 from rainband.state.scope import Scope
-from rainband.state.slips import TWENTY_YEARS_S, TimerWatch
-from rainband.state.tables import Call
-from rainband.state.timers import Timers
 from rainband.topology.components import StatefulBolt, overrides
 
 

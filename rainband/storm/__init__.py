@@ -7,7 +7,7 @@ goes the other way.
 Components written for Storm are spouts and bolts with a mailbox; this package imports nothing of the worker. Their
 input is limited by unread tuples, because a limit on unacked ones would stall bolts that collect batches. streamparse
 is replaced by stand-ins, since the real one takes stdout and SIGUSR1 and starts only in the main thread. Tests compare
-the two. `config/storm.py` reads Storm's settings.
+the two. `core/config/storm.py` reads Storm's settings.
 """
 
 from rainband.storm.export.package import export_storm

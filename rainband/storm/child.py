@@ -21,8 +21,8 @@ from typing import IO, Protocol
 import psutil
 
 from rainband import EmitRefused, Mailbox, UsageError
-from rainband.durations import double_delay
-from rainband.logs.lines import Origin
+from rainband.core.durations import double_delay
+from rainband.core.logs.lines import Origin
 from rainband.storm.command import Command
 from rainband.storm.foreign import LOG_LEVELS, count_metric, now
 from rainband.storm.handshake import storm_conf, storm_context

@@ -6,12 +6,12 @@ from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from rainband import Spout, TopologyBuilder
-from rainband.config.options import COMPONENT, OPTIONS, TOPOLOGY
-from rainband.config.resources import (
+from rainband.core.config.options import COMPONENT, OPTIONS, TOPOLOGY
+from rainband.core.config.resources import (
     ASKED,
     REQUIRED,
 )
-from rainband.config.storm import LOADS, resources_in, storm_keys, topology_settings
+from rainband.core.config.storm import LOADS, resources_in, storm_keys, topology_settings
 from rainband.errors import did_you_mean
 
 TICK = "topology.tick.tuple.freq.secs"

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from rainband import EmitRefused, FailTuple, Mailbox, MailboxBolt, Spout, TopologyContext, Tuple, ValueRefused
-from rainband.clock import SystemClock
+from rainband.core.clock import SystemClock
 from rainband.storm.values import frozen
 
 TICK_ID = "-2"

@@ -15,12 +15,12 @@ read. For an aggregate, the bolt before it emits each element's part (`combining
 a key before the shuffle, as it does for `rainband.aggregates`. If that bolt has no user's code to run, its `Adder`
 takes the source's lists of rows in the source's turn, without a tuple.
 
-`write` emits ordinary fields where the shape of a stream settles them, and whole rows (`topology/whole_rows.py`)
+`write` emits ordinary fields where the shape of a stream settles them, and whole rows (`topology/rows/whole_rows.py`)
 otherwise. `map_with_state` is grouped directly on the fields of its source if it can be (`with_state`).
 
 The bolt that combines elements before a window has a watermark although it keeps nothing. With it, it knows which
 elements may be late, and sends those alone, so that each is kept as itself. Whether a joined table has times, and how
-it marks deletions, depends on the spouts above it, so `lookups.py` fits it once all bolts are known.
+it marks deletions, depends on the spouts above it, so `planning/table_joins.py` fits it once all bolts are known.
 """
 
 from rainband.streams.builder import StreamBuilder

@@ -3,9 +3,9 @@
     <state>/supervisor.lock       locked while a supervisor runs; contains its pid
     <state>/supervisor.json       the memory below, always replaced as a whole
     <state>/supervisor.id         its id once more, so that it keeps its state if the memory is lost
-    <state>/topologies/           homes of the topologies assigned here (see host/directories.py)
+    <state>/topologies/           homes of the topologies assigned here (see runtime/host/directories.py)
     <state>/logs/<topology>/      output of the workers, worker-<port>.log
-    <state>/outputs/              what sinks had written into homes that are gone (see host/outputs.py)
+    <state>/outputs/              what sinks had written into homes that are gone (see runtime/host/outputs.py)
 """
 
 from __future__ import annotations
@@ -22,8 +22,8 @@ from pathlib import Path
 import msgspec
 
 from rainband.errors import Refused, StateLocked, state_not_writable
-from rainband.host import directories
 from rainband.records.placement import Assignment
+from rainband.runtime.host import directories
 from rainband.supervisor.processes import ProcessIdentity
 from rainband.topology.streams import is_name
 

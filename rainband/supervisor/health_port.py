@@ -10,7 +10,7 @@ from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler
 from socketserver import ThreadingTCPServer
 
-from rainband.messaging.sockets import cannot_listen
+from rainband.messaging.zeromq.sockets import cannot_listen
 
 
 @contextlib.contextmanager

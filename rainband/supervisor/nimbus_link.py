@@ -12,8 +12,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from rainband.errors import RainbandError, SupervisorReplaced
-from rainband.messaging.rpc import TIMEOUT_S, RpcClient
-from rainband.messaging.sockets import WakeUp
+from rainband.messaging.rpc.calls import TIMEOUT_S, RpcClient
+from rainband.messaging.zeromq.sockets import WakeUp
 from rainband.records.checkpoints import PassPart
 from rainband.records.heartbeats import HeartbeatReply, HeartbeatWanted, SupervisorHeartbeat
 from rainband.records.states import PassStates

@@ -8,10 +8,10 @@ import threading
 from collections.abc import Sequence
 from contextlib import suppress
 
-from rainband.config.settings import Config
-from rainband.messaging.own_address import is_lost
-from rainband.messaging.resolver import get_resolver
-from rainband.messaging.sockets import find_loopback_problem, is_loopback, split_address
+from rainband.core.config.settings import Config
+from rainband.messaging.zeromq.own_address import is_lost
+from rainband.messaging.zeromq.resolver import get_resolver
+from rainband.messaging.zeromq.sockets import find_loopback_problem, is_loopback, split_address
 
 RETRY_S = 1.0
 

@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 
 from rainband.errors import NotReached, UsageError, did_you_mean
-from rainband.worker.bolts.served_calls import IncomingCall
+from rainband.worker.bolts.stateful.served_calls import IncomingCall
 from rainband.worker.worker import Worker
 
 

@@ -16,7 +16,7 @@ HARMLESS = {"fspath", "getpid", "urandom"}
 # The system releases what a dead process held. Here only the sink's own code can. And a half-made object
 # would fail in its finalizer.
 NOT_BEFORE = {"__exit__", "__aexit__", "__del__", "close", "aclose", "release", "rollback", "putconn", "__init__"}
-CONNECTORS = ("rainband.sinks.", "rainband.connections.")
+CONNECTORS = ("rainband.sinks.", "rainband.connectors.")
 
 
 class Death(BaseException):

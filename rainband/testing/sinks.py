@@ -16,8 +16,8 @@ from random import Random
 from typing import Any
 from uuid import uuid4
 
-from rainband.clock import SystemClock
-from rainband.durations import Seconds, in_seconds
+from rainband.core.clock import SystemClock
+from rainband.core.durations import Seconds, in_seconds
 from rainband.errors import describe_error
 from rainband.testing.interrupts import Death, Interrupter
 from rainband.testing.sink_copies import Copy, CopyOnThread, Hangs, Row, outcome

@@ -11,11 +11,11 @@ from contextlib import ExitStack, contextmanager
 from copy import deepcopy
 from typing import Any
 
-from rainband.clock import SystemClock
-from rainband.durations import Seconds, in_seconds
+from rainband.core.clock import SystemClock
+from rainband.core.durations import Seconds, in_seconds
 from rainband.errors import NotReached
 from rainband.local.cluster import LocalCluster
-from rainband.messaging.values import decode_rows, encode_rows
+from rainband.messaging.codec.values import decode_rows, encode_rows
 from rainband.topology.builder import TopologyBuilder
 from rainband.topology.components import ReliableSpout, StatefulBolt, can_seek
 from rainband.topology.context import TopologyContext

@@ -7,7 +7,7 @@ from math import inf
 
 from rainband.local.engine import Engine
 from rainband.testing.rows import stop_waiting_for_batches
-from rainband.topology.stateful import is_schedule
+from rainband.topology.traits.stateful import is_schedule
 from rainband.worker.worker import Worker
 
 

@@ -15,7 +15,7 @@ from collections.abc import Callable
 from pathlib import Path
 from types import FrameType, TracebackType
 
-from rainband.clock import SystemClock
+from rainband.core.clock import SystemClock
 
 CHECK_S = 0.1
 AGAIN_S = 0.2  # how soon to interrupt again if user code has caught the exception

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from rainband.clock import Clock
-from rainband.host.audit_file import append_entry, time_of
+from rainband.core.clock import Clock
 from rainband.records.record import Record
+from rainband.runtime.host.audit_file import append_entry, time_of
 from rainband.ui.access import Caller, Person
 
 STRANGERS_MAX = 100  # entries a minute, so that callers without a token cannot fill the disk

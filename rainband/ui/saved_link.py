@@ -10,7 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from rainband.host.directories import write_file
+from rainband.runtime.host.directories import write_file
 
 FILE = "ui-link"
 LINK = re.compile(r"(?P<address>http://\S+)/#token=(?P<token>[\w-]{43})\s*", re.ASCII)

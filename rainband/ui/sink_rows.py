@@ -10,7 +10,7 @@ from typing import Any
 import msgspec
 
 from rainband.client.running import sleep
-from rainband.clock import Clock
+from rainband.core.clock import Clock
 from rainband.errors import UsageError
 from rainband.records.questions import SINK_ROWS_MAX, Answers, AskSinkRows, SinkRows
 from rainband.records.record import Record

@@ -14,7 +14,7 @@ from typing import Annotated, Any
 import msgspec
 
 from rainband.client.blobs import Control
-from rainband.client.key_lookup import (
+from rainband.client.monitoring.key_lookup import (
     Found,
     arrange_parts,
     find_bolt,
@@ -23,11 +23,11 @@ from rainband.client.key_lookup import (
     list_forms_of_text,
     name_key_parts,
 )
+from rainband.client.monitoring.states import PAGE_KEYS, StateReader, first_page
 from rainband.client.running import Running, sleep
-from rainband.client.states import PAGE_KEYS, StateReader, first_page
-from rainband.clock import Clock
+from rainband.core.clock import Clock
 from rainband.errors import RainbandError, UsageError
-from rainband.messaging.rpc import RpcClient
+from rainband.messaging.rpc.calls import RpcClient
 from rainband.records.record import Record
 from rainband.records.states import Page, Showing
 from rainband.state.key_text import Key

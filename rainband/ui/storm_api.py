@@ -8,7 +8,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from rainband.config.resources import (
+from rainband.core.config.resources import (
     CPU,
     MEMORY,
     Amounts,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
-from rainband.topology.basis import Basis
+from rainband.topology.traits.basis import Basis
 
 SECOND = 1_000_000
 

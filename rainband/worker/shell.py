@@ -9,12 +9,12 @@ from __future__ import annotations
 import gc
 from collections.abc import Callable
 
-from rainband.host.messages import Assign, CheckpointDone, PeerDied, PeerLoading, Stop
 from rainband.records.checkpoints import CheckpointPart, PacedCheckpoint
 from rainband.records.heartbeats import WorkerHeartbeat, WorkerState
 from rainband.records.letters import DiscardProgress, ReplayProgress
 from rainband.records.placement import Assignment, Slot
 from rainband.records.questions import Answer
+from rainband.runtime.host.messages import Assign, CheckpointDone, PeerDied, PeerLoading, Stop
 from rainband.worker.reporting.answers import answer_to
 from rainband.worker.reporting.heartbeat import tuples_in_flight
 from rainband.worker.retired import release_tasks

@@ -12,11 +12,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from rainband.topology.plan import Plan
-from rainband.watermarks.exchange import WatermarkExchange
-from rainband.watermarks.progress import BEGINNING, END, TICK_S, BoltProgress
-from rainband.worker.bolts.side_inputs import ROUNDING_S
-from rainband.worker.bolts.transactional import TransactionProcessor
+from rainband.worker.bolts.stateful.processor import TransactionProcessor
+from rainband.worker.bolts.timers.side_inputs import ROUNDING_S
 from rainband.worker.spouts.local_spout import LocalSpout
+from rainband.worker.watermarks.exchange import WatermarkExchange
+from rainband.worker.watermarks.progress import BEGINNING, END, TICK_S, BoltProgress
 from rainband.worker.wiring import Wiring
 
 SKEWED_TICK_S = 0.125

@@ -27,9 +27,10 @@ from apache_beam.utils.timestamp import MIN_TIMESTAMP, Timestamp
 from beam.pipelines import at, collect, pipeline
 
 from rainband import InvalidConfig, InvalidTopology, Refused, Spout, TopologyFailed, UsageError
-from rainband.beam import RainbandResult, ReadFromSpout, WriteToSink, grouping, session
+from rainband.beam import RainbandResult, ReadFromSpout, WriteToSink, session
 from rainband.beam.files import with_pane
 from rainband.beam.names import names_of
+from rainband.beam.operators import grouping
 from rainband.beam.paths import resolve
 from rainband.sinks import SqlSink
 from rainband.sources import IterableSpout

@@ -15,10 +15,11 @@ from beam import pipelines
 from beam.pipelines import at, collect, late_count, pipeline
 
 from rainband import LocalCluster, ReliableSpout
-from rainband.beam import RainbandResult, ReadFromSpout, pardo
-from rainband.beam.agenda import Agenda
-from rainband.beam.sides import Sides
-from rainband.beam.stateful import Stateful
+from rainband.beam import RainbandResult, ReadFromSpout
+from rainband.beam.operators import pardo
+from rainband.beam.operators.agenda import Agenda
+from rainband.beam.operators.side_inputs import Sides
+from rainband.beam.operators.stateful import Stateful
 
 
 def each_pane(mode):

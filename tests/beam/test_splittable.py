@@ -13,7 +13,7 @@ from apache_beam.transforms.window import FixedWindows
 from apache_beam.utils.timestamp import Timestamp
 from beam.pipelines import at, collect, late_count, pipeline, with_start
 
-from rainband.beam.failures import Failures
+from rainband.beam.operators.failures import Failures
 
 EVENTS = []
 
@@ -96,7 +96,7 @@ def test_a_restriction_that_takes_longer_than_a_slice_to_open_is_read():
 
 @pytest.mark.parametrize(("slice_s", "slow", "bundles"), [(60, None, [5]), (0.01, 150, range(6, 1000))])
 def test_bounded_restrictions_share_bundles_until_a_slice_ends(slice_s, slow, bundles, monkeypatch):
-    monkeypatch.setattr("rainband.beam.splittable.BATCH_SLICE_S", slice_s)
+    monkeypatch.setattr("rainband.beam.operators.splittable.BATCH_SLICE_S", slice_s)
     EVENTS.clear()
     stops = range(100, 200)
     with pipeline() as p:
@@ -128,7 +128,7 @@ def test_a_job_can_be_cancelled_while_the_splitting_thread_starts(monkeypatch):
         original(failures)
         cancelled.set()
 
-    monkeypatch.setattr("rainband.beam.splittable.ThreadPoolExecutor", SlowPool)
+    monkeypatch.setattr("rainband.beam.operators.splittable.ThreadPoolExecutor", SlowPool)
     monkeypatch.setattr(Failures, "cancel", cancel)
     p = pipeline()
     p | beam.Create([2**62]) | beam.ParDo(Numbers())
@@ -137,7 +137,7 @@ def test_a_job_can_be_cancelled_while_the_splitting_thread_starts(monkeypatch):
 
 
 def test_a_bundle_is_finalized_after_its_output_was_checkpointed(monkeypatch):
-    from rainband.beam.operator import StageOperator
+    from rainband.beam.operators.operator import StageOperator
 
     class Acknowledge(beam.DoFn):
         def process(self, number, finalizer=beam.DoFn.BundleFinalizerParam):

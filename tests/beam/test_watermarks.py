@@ -7,7 +7,7 @@ from apache_beam.transforms import trigger, userstate
 from apache_beam.transforms.window import FixedWindows, GlobalWindows, Sessions, TimestampCombiner
 from beam.pipelines import at, collect, late_count, pipeline, with_start
 
-from rainband.beam.records import Records
+from rainband.beam.operators.records import Records
 
 DISCARDING, ACCUMULATING = trigger.AccumulationMode.DISCARDING, trigger.AccumulationMode.ACCUMULATING
 on_lanes = pytest.mark.parametrize("workers", ["--rainband_workers=1", "--rainband_workers=3"])

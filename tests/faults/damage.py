@@ -8,7 +8,7 @@ import signal
 import threading
 from random import Random
 
-from rainband.checkpoints.pieces import LAST, MORE, NEXT
+from rainband.runtime.checkpoints.pieces import LAST, MORE, NEXT
 
 PLACES = {
     "checkpoint": "supervisor-*/topologies/*/state/*",

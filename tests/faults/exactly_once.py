@@ -30,9 +30,9 @@ from faults.sums import newest_batch
 
 from kit.chaos import Arena, kill_at_once, now, wait
 from rainband.build import describe
+from rainband.cli.demo import truth
+from rainband.cli.demo.topology import DATABASE, library_files, word_count
 from rainband.client.client import Running
-from rainband.demo import truth
-from rainband.demo.topology import DATABASE, library_files, word_count
 from rainband.errors import RainbandError
 from rainband.supervisor.embedded import run_script
 

@@ -31,7 +31,7 @@ from faults.sums import newest_batch
 
 from kit.chaos import PROJECT, QUICK, Arena, answered, wait
 from rainband.errors import RainbandError
-from rainband.messaging.rpc import RpcClient
+from rainband.messaging.rpc.calls import RpcClient
 from rainband.records.deploys import GetVersions
 from rainband.records.placement import TopologyStatus
 from rainband.supervisor.processes import python_command

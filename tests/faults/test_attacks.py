@@ -31,9 +31,9 @@ from kit.clusters import heartbeat, word_count
 from kit.timings import record_time
 from rainband.client.client import Client
 from rainband.errors import NotAllowed, RainbandError, Refused
-from rainband.messaging import frames
 from rainband.messaging.keys import Keys, cluster_keys
-from rainband.messaging.topology_numbers import topology_number
+from rainband.messaging.links import frames
+from rainband.messaging.links.topology_numbers import topology_number
 from rainband.records.heartbeats import HeartbeatReply
 from rainband.records.requests import Done, Download, GetTopology, Kill, Rebalance, Request, Submit, Upload
 from rainband.supervisor import processes

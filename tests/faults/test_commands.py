@@ -30,7 +30,7 @@ from kit.timings import record_time
 from rainband.build import VERSION
 from rainband.client.client import Client, Running
 from rainband.errors import ClusterUnavailable, RainbandError, Refused, TopologyNotFound, WireError
-from rainband.messaging.rpc import error_of
+from rainband.messaging.rpc.calls import error_of
 from rainband.records.requests import Failure, Upload
 
 pytestmark = pytest.mark.faults

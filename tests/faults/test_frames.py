@@ -9,8 +9,8 @@ import zmq
 
 from kit.chaos import CALL_S, QUICK, Case, wait
 from kit.chaos_host import failing_calls, needs_strace
-from rainband.messaging import frames
-from rainband.messaging.topology_numbers import topology_number
+from rainband.messaging.links import frames
+from rainband.messaging.links.topology_numbers import topology_number
 
 pytestmark = pytest.mark.faults
 CLUSTER = {"slots": 8, "settings": QUICK}

@@ -19,9 +19,9 @@ from kit.patience import PATIENCE
 from kit.shared import Shared
 from kit.timings import record_time
 from rainband.client.client import Client
-from rainband.client.submission import deliver
+from rainband.client.deploys.submission import deliver
 from rainband.errors import NotAllowed, NotCopied
-from rainband.messaging.rpc import RpcClient
+from rainband.messaging.rpc.calls import RpcClient
 from rainband.records.requests import Done, Kill, ListTopologies, Submit, Upload
 from rainband.records.statistics import Topologies
 

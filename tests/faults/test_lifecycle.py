@@ -14,7 +14,7 @@ from rainband import Bolt, CustomGrouping, ReliableSpout, Spout, TopologyBuilder
 from rainband.acker.ledger import Ledger
 from rainband.errors import InvalidTopology, RainbandError
 from rainband.local import LocalCluster
-from rainband.messaging import frames
+from rainband.messaging.links import frames
 from rainband.topology.graph import Topology
 from rainband.worker.flow.edge_ids import EdgeIdGenerator
 

@@ -37,14 +37,14 @@ def patient_stores() -> Iterator[None]:
     """Stores in this process wait for a ZooKeeper that is slow, as each is at its first requests."""
     with pytest.MonkeyPatch.context() as patch:
         for limit in ("CALL_S", "LOAD_S"):
-            patch.setattr(f"rainband.cluster.zookeeper_store.{limit}", 60.0)
+            patch.setattr(f"rainband.nimbus.store.zookeeper.store.{limit}", 60.0)
         yield
 
 
 @pytest.fixture
 def patient_handshakes(monkeypatch: pytest.MonkeyPatch) -> None:
     """Clients in this process wait for a slow Nimbus to show which keys it wants."""
-    monkeypatch.setattr("rainband.messaging.handshake.LOOK_S", 60.0)
+    monkeypatch.setattr("rainband.messaging.rpc.handshake.LOOK_S", 60.0)
 
 
 @pytest.fixture(scope="module")

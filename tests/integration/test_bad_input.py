@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 
 from rainband.cli.main import run
-from rainband.config.settings import Config
+from rainband.core.config.settings import Config
 from rainband.messaging.keys import cluster_keys
-from rainband.messaging.rpc import RpcClient
+from rainband.messaging.rpc.calls import RpcClient
 from rainband.nimbus.service import NimbusService
 from rainband.records.heartbeats import SupervisorHeartbeat
 

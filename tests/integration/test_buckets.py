@@ -9,10 +9,10 @@ from moto.server import ThreadedMotoServer
 
 from kit.sinks import SLOW_FAULTS_S, write_values
 from rainband import UsageError
-from rainband.checkpoints.storage import RemoteStateFiles
-from rainband.cluster.remote_bundles import RemoteBundles
-from rainband.cluster.savepoint_folder import SavepointFolder
 from rainband.errors import StoreError
+from rainband.nimbus.store.remote_bundles import RemoteBundles
+from rainband.runtime.checkpoints.savepoint_folder import SavepointFolder
+from rainband.runtime.checkpoints.storage import RemoteStateFiles
 from rainband.sinks import FileSink
 from rainband.sources import FileSpout
 from rainband.testing import check_sink, check_source

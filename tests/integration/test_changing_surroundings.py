@@ -21,7 +21,7 @@ from kit.notes import Note
 from kit.registry import Registry
 from kit.relay import Relay
 from rainband import LocalCluster, TopologyBuilder
-from rainband.connections.freshness import Freshness
+from rainband.connectors.freshness import Freshness
 from rainband.formats import Avro
 from rainband.sinks import KafkaSink, SqlSink
 from rainband.sources import KafkaSpout, PostgresChanges

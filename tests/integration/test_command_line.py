@@ -19,7 +19,7 @@ import pytest
 from kit.patience import PATIENCE
 from rainband import Client, Running
 from rainband.messaging.keys import cluster_keys
-from rainband.messaging.rpc import RpcClient
+from rainband.messaging.rpc.calls import RpcClient
 
 COMMAND = [sys.executable, *(["-P"] if sys.flags.safe_path else []), "-m", "rainband"]
 ROOT = Path(__file__).resolve().parents[2]

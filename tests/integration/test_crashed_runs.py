@@ -21,7 +21,7 @@ from servers.postgres import LogicalPostgres
 from kit.confirming import message, wait_for
 from kit.needs import started
 from kit.placed import LONG
-from rainband.connections.kafka import committed_offsets
+from rainband.connectors.kafka.connection import committed_offsets
 
 pytestmark = pytest.mark.usefixtures("without_pandas")
 FIRST_STUCK = 20

@@ -10,9 +10,9 @@ import pytest
 
 from kit.editing import Served
 from rainband import LocalCluster
-from rainband.config.settings import Config
-from rainband.editor.routes import Editor
+from rainband.core.config.settings import Config
 from rainband.ui.access import Role
+from rainband.ui.editor.routes import Editor
 from rainband.ui.server import PageServer
 
 CALL = "CREATE FUNCTION f AS '{}.f' LANGUAGE PYTHON;\nCREATE VIEW one AS SELECT 1 AS n;\nSELECT f(n) FROM one"

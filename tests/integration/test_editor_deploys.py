@@ -15,7 +15,7 @@ import pytest
 from kit.browser import PATIENCE_S, Browser, chromium
 from kit.editing import User, rainband_edit
 from kit.own_network import own_network
-from rainband.editor.topology_names import make_unique_name
+from rainband.ui.editor.topology_names import make_unique_name
 
 pytestmark = pytest.mark.usefixtures("without_pandas")
 NAME = "my shop"

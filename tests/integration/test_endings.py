@@ -22,7 +22,7 @@ import pytest
 
 from kit.confirming import OPENER, PUSHED, SOURCES, wait_for
 from rainband import Client, LocalCluster
-from rainband.config.settings import Config
+from rainband.core.config.settings import Config
 from rainband.ui.server import PageServer
 
 pytestmark = pytest.mark.usefixtures("reachable_local_clusters")

@@ -15,8 +15,8 @@ from rainband import LocalCluster
 from rainband.cli.main import run
 from rainband.cli.text.monitor_text import ALL_VERSIONS
 from rainband.cli.text.top_screen import TopScreen
-from rainband.client.notebook import summary_of
-from rainband.config.settings import Config
+from rainband.client.monitoring.notebook import summary_of
+from rainband.core.config.settings import Config
 from rainband.ui.server import PageServer
 
 pytestmark = pytest.mark.usefixtures("reachable_local_clusters")

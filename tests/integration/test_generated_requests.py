@@ -9,7 +9,7 @@ import pytest
 import schemathesis
 
 from kit.placed import project_module
-from rainband.config.settings import Config
+from rainband.core.config.settings import Config
 from rainband.local.cluster import LocalCluster
 from rainband.ui.openapi import DOCUMENT
 from rainband.ui.server import PageServer

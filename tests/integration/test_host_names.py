@@ -11,10 +11,11 @@ import pytest
 from kit.chaos import wait
 from kit.keys import LOCAL_KEYS
 from rainband.errors import ClusterUnavailable
-from rainband.messaging import outgoing, resolver, rpc
 from rainband.messaging.keys import Keys
-from rainband.messaging.network import ZmqNetwork
-from rainband.messaging.rpc import RpcClient, RpcServer
+from rainband.messaging.links.network import ZmqNetwork
+from rainband.messaging.rpc import calls as rpc
+from rainband.messaging.rpc.calls import RpcClient, RpcServer
+from rainband.messaging.zeromq import outgoing, resolver
 from rainband.records.requests import Done, GetCluster
 
 

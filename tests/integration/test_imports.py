@@ -39,5 +39,9 @@ def test_a_job_loads_only_its_own_connectors():
     program = "from rainband.sinks import FileSink; from rainband.sources import FileSpout"
     program += "; import sys; print(*sys.modules)"
     loaded = subprocess.check_output([sys.executable, "-P", "-c", program], text=True).split()
-    assert "rainband.sinks.files" in loaded
-    assert [name for name in loaded if name.startswith(("rainband.sinks.kafka", "rainband.sources.mysql"))] == []
+    assert "rainband.connectors.files.sink" in loaded
+    assert [
+        name
+        for name in loaded
+        if name.startswith(("rainband.connectors.kafka.sink", "rainband.connectors.mysql.source"))
+    ] == []

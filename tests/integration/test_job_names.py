@@ -10,7 +10,7 @@ import pytest
 
 from kit.chaos import wait
 from rainband import LocalCluster, Refused
-from rainband.topology.job_files import JobFile, find_renames
+from rainband.topology.code.job_files import JobFile, find_renames
 
 JOB = """import enum
 from dataclasses import dataclass

@@ -20,13 +20,13 @@ from kit.items import EVENTS, check_items
 from kit.reading import check_divided_in_order, check_first_window, count_in_windows, keeping, kept
 from kit.registry import Registry
 from rainband import Bolt, LocalCluster, State, StatefulBolt, Tumbling
-from rainband.connections.kafka import committed_offsets
+from rainband.connectors.kafka.connection import committed_offsets
+from rainband.connectors.kafka.source import offsets as watching
+from rainband.connectors.kafka.source.offsets import EARLIEST, Subscription, Watcher
 from rainband.formats import Avro, Json, Protobuf
-from rainband.formats.schemas import message_encoder
+from rainband.formats.schema.codecs import message_encoder
 from rainband.sinks import KafkaSink
 from rainband.sources import IterableSpout, KafkaSpout
-from rainband.sources.kafka import watching
-from rainband.sources.kafka.watching import EARLIEST, Subscription, Watcher
 from rainband.streams import StreamBuilder
 from rainband.testing import check_source
 

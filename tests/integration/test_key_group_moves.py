@@ -7,12 +7,12 @@ import pytest
 from msgspec.structs import replace
 
 from rainband import LocalCluster, ReliableSpout, State, StatefulBolt, TopologyBuilder
-from rainband.checkpoints.assignments import needed_files, selected
-from rainband.checkpoints.database_tables import DatabaseTable
-from rainband.checkpoints.files import MemoryStateFiles
-from rainband.checkpoints.parts import part_records
-from rainband.checkpoints.preloading import preload
 from rainband.errors import StoreError
+from rainband.runtime.checkpoints.disk.database_tables import DatabaseTable
+from rainband.runtime.checkpoints.disk.preloading import preload
+from rainband.runtime.checkpoints.files import MemoryStateFiles
+from rainband.runtime.checkpoints.key_group_assignments import needed_files, selected
+from rainband.runtime.checkpoints.parts import part_records
 from rainband.state.disk.stored import decode_row, encode_rows
 
 KEYS = 600
@@ -67,8 +67,8 @@ def job(bolt=None, tasks=2, name="sums", workers=1, memory_mb=1):
 
 @pytest.fixture
 def cluster(monkeypatch):
-    monkeypatch.setattr("rainband.worker.checkpointing.disk_state.ROWS_SHARE", 0.05)
-    monkeypatch.setattr("rainband.worker.checkpointing.disk_tables.RECORD_BYTES", 20)
+    monkeypatch.setattr("rainband.worker.checkpointing.disk.state.ROWS_SHARE", 0.05)
+    monkeypatch.setattr("rainband.worker.checkpointing.disk.tables.RECORD_BYTES", 20)
     script.clear()
     with LocalCluster(virtual_clock=True, supervisors=1, slots=3, burst=50, check_values=False) as made:
         yield made
@@ -189,7 +189,7 @@ def test_keys_are_found_after_their_class_has_got_a_field(cluster, monkeypatch, 
 
 
 def test_the_checkpoint_of_a_restart_stays_whole_for_a_return_to_it(cluster, monkeypatch):
-    monkeypatch.setattr("rainband.checkpoints.file_chain.chain_number", lambda number, length: number)
+    monkeypatch.setattr("rainband.runtime.checkpoints.file_chain.chain_number", lambda number, length: number)
     deploy(cluster, job())
     add(cluster, range(20))
     cluster.kill_worker()

@@ -18,12 +18,12 @@ from servers import free_port
 from kit.keys import LOCAL_KEYS
 from kit.patience import ended_by
 from rainband.errors import NotAllowed, Refused, UsageError
-from rainband.messaging import frames
-from rainband.messaging.frames import DATA
 from rainband.messaging.keys import Keys
-from rainband.messaging.links import FencedByPeer, Links, PeerLost, PeerReplaced
-from rainband.messaging.network import UNWANTED_LOOKS, ZmqNetwork
-from rainband.messaging.sockets import ENCRYPTION_BYTES
+from rainband.messaging.links import frames
+from rainband.messaging.links.frames import DATA
+from rainband.messaging.links.network import UNWANTED_LOOKS, ZmqNetwork
+from rainband.messaging.links.pool import FencedByPeer, Links, PeerLost, PeerReplaced
+from rainband.messaging.zeromq.sockets import ENCRYPTION_BYTES
 
 TOPOLOGY = 5
 

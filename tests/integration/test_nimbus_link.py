@@ -12,7 +12,7 @@ import zmq
 from kit.chaos import wait
 from kit.clusters import heartbeat
 from kit.keys import LOCAL_KEYS
-from rainband.messaging.rpc import RpcClient, RpcServer
+from rainband.messaging.rpc.calls import RpcClient, RpcServer
 from rainband.records.heartbeats import HeartbeatReply
 from rainband.supervisor.nimbus_link import HeartbeatAnswered, HeartbeatUnanswered, NimbusLink, patience_s
 

@@ -12,7 +12,7 @@ from kit.browser import Browser, chromium
 from kit.editing import User
 from kit.own_network import own_network
 from kit.placed import project_module
-from rainband.config.settings import Config
+from rainband.core.config.settings import Config
 from rainband.local.cluster import LocalCluster
 from rainband.sinks import FileSink
 from rainband.streams import StreamBuilder

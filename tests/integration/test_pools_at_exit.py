@@ -5,7 +5,7 @@ from collections import Counter
 import pytest
 
 from kit.pages import Reader
-from rainband.host.thread_pools import describe_dropped
+from rainband.runtime.host.thread_pools import describe_dropped
 
 JOB = """
 import atexit, threading

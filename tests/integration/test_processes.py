@@ -18,8 +18,9 @@ import pytest
 
 from kit.chaos import alive, wait
 from rainband.errors import Refused
-from rainband.supervisor import ports, processes
+from rainband.supervisor import processes
 from rainband.supervisor.processes import SENDER_UNKNOWN, ProcessIdentity, WatchedProcess
+from rainband.supervisor.slots import ports
 
 LOOPBACK = "127.0.0.1"
 

@@ -15,10 +15,10 @@ from kit.chaos import Arena, alive, wait
 from rainband import Client
 from rainband.cli.main import run
 from rainband.client.savepoints import read_savepoint
-from rainband.config.settings import Config
+from rainband.core.config.settings import Config
 from rainband.errors import NotAllowed
 from rainband.messaging.keys import KEY_FILE, cluster_keys
-from rainband.nimbus.storage import credentials
+from rainband.nimbus.store.opening import credentials
 
 CODE = str(Path(__file__).parent / "project" / "gated_totals.py")
 

@@ -17,11 +17,11 @@ import pytest
 from kit.chaos import wait
 from kit.pages import Reader
 from rainband import LocalCluster, NotReached
-from rainband.client.states import StateReader
-from rainband.clock import SystemClock
+from rainband.client.monitoring.states import StateReader
+from rainband.core.clock import SystemClock
 from rainband.drpc import LocalDRPC
 from rainband.messaging.keys import Keys
-from rainband.messaging.rpc import RpcClient
+from rainband.messaging.rpc.calls import RpcClient
 from rainband.packaging.userfile import load_topology
 from rainband.records.states import Showing
 

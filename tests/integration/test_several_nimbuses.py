@@ -22,10 +22,10 @@ from kit.nimbuses import Nimbuses, connected, sessions_of
 from kit.zookeeper import Ensemble
 from rainband.client.blobs import is_uploaded, upload
 from rainband.client.client import Client
-from rainband.client.submission import deliver
-from rainband.cluster.zookeeper_store import ZooKeeperStore
+from rainband.client.deploys.submission import deliver
 from rainband.errors import ClusterUnavailable, NotCopied, RainbandError, Refused, TopologyExists
-from rainband.messaging.rpc import RpcClient
+from rainband.messaging.rpc.calls import RpcClient
+from rainband.nimbus.store.zookeeper.store import ZooKeeperStore
 from rainband.records.checkpoints import Checkpoint, CheckpointPart
 from rainband.records.heartbeats import HeartbeatReply, WorkerHeartbeat
 from rainband.records.requests import Done, Download, Kill, ListTopologies, Submit

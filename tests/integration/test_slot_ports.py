@@ -9,14 +9,14 @@ import pytest
 
 from rainband import Client
 from rainband.cli.commands.daemons import announce
-from rainband.config.settings import Config
+from rainband.core.config.settings import Config
 from rainband.errors import Refused, UsageError
 from rainband.records.placement import Assignment, Executor, Placement, Slot, TopologyStatus
-from rainband.supervisor import ports
 from rainband.supervisor.disk import SupervisorDisk, WorkerRecord
 from rainband.supervisor.embedded import EmbeddedCluster
-from rainband.supervisor.ports import slot_ports
 from rainband.supervisor.processes import ProcessIdentity
+from rainband.supervisor.slots import ports
+from rainband.supervisor.slots.ports import slot_ports
 
 HOST = "127.0.0.1"
 

@@ -23,10 +23,10 @@ from kit.connectors import until
 from kit.needs import started
 from kit.sinks import BATCHES, FAULTS_S, Colour, prepared, reads_back, tuples, write_values, writing
 from rainband import Batch, FailTuple, Tuple, UsageError
+from rainband.connectors.database.sink.libpq import LibpqConnection
+from rainband.connectors.database.sink.transactions import Target, TransactionWriter
 from rainband.sinks import SqlSink
-from rainband.sinks.sql.libpq import LibpqConnection
-from rainband.sinks.sql.transactions import Target, TransactionWriter
-from rainband.sql.running.transactions import TransactionSink
+from rainband.sql.running.operators.transactions import TransactionSink
 from rainband.testing import check_sink
 
 NOON = datetime(2026, 3, 1, 12, tzinfo=UTC)
@@ -589,7 +589,7 @@ def test_updates_use_up_no_serial_ids(db, day):
 
 @on("mariadb")
 def test_keys_with_a_time_zone_are_upserted_together(db, monkeypatch):
-    monkeypatch.setattr("rainband.sinks.sql.mariadb.MariaTable.store_one_by_one", None)
+    monkeypatch.setattr("rainband.connectors.database.sink.mariadb.MariaTable.store_one_by_one", None)
     create_with_serial_id(db, "at datetime", "at")
     with writing(db.sink(key=["at"])) as write:
         for size in 5, 10:

@@ -11,8 +11,8 @@ import pytest
 
 from kit.sinks import writing
 from rainband import UsageError
+from rainband.connectors.database.sink import sqlite_wal
 from rainband.sinks import SqlSink
-from rainband.sinks.sql import sqlite_wal
 
 
 @pytest.fixture

@@ -26,7 +26,7 @@ from rainband import (
     Tumbling,
     WindowedBolt,
 )
-from rainband.checkpoints.database_tables import DatabaseTable
+from rainband.runtime.checkpoints.disk.database_tables import DatabaseTable
 from rainband.state.disk.stored import stored_key
 
 ON_DISK = {"topology.state.memory.mb": 1}
@@ -140,13 +140,13 @@ def job(bolt, rows, config, *, keys=100, tasks=2, ends=True):
 @pytest.fixture
 def cluster(monkeypatch):
     """Some dozen rows fill the memory, and some more a file."""
-    monkeypatch.setattr("rainband.worker.checkpointing.disk_chain.SLICE_BYTES", 2000)
-    monkeypatch.setattr("rainband.worker.checkpointing.disk_chain.COPY_BYTES", 4000)
-    monkeypatch.setattr("rainband.worker.checkpointing.disk_chain.FILE_BYTES", 20_000)
-    monkeypatch.setattr("rainband.worker.checkpointing.disk_chain.COMPACTION_PACE", 0)
-    monkeypatch.setattr("rainband.worker.checkpointing.disk_tables.RECORD_BYTES", 2000)
-    monkeypatch.setattr("rainband.checkpoints.file_chain.SMALL_BYTES", 2000)
-    monkeypatch.setattr("rainband.checkpoints.file_chain.PIECE_BYTES", 3000)
+    monkeypatch.setattr("rainband.worker.checkpointing.disk.chain.SLICE_BYTES", 2000)
+    monkeypatch.setattr("rainband.worker.checkpointing.disk.chain.COPY_BYTES", 4000)
+    monkeypatch.setattr("rainband.worker.checkpointing.disk.chain.FILE_BYTES", 20_000)
+    monkeypatch.setattr("rainband.worker.checkpointing.disk.chain.COMPACTION_PACE", 0)
+    monkeypatch.setattr("rainband.worker.checkpointing.disk.tables.RECORD_BYTES", 2000)
+    monkeypatch.setattr("rainband.runtime.checkpoints.file_chain.SMALL_BYTES", 2000)
+    monkeypatch.setattr("rainband.runtime.checkpoints.file_chain.PIECE_BYTES", 3000)
     written.clear()
     with tiny_pieces(rows_share=0.03), LocalCluster(virtual_clock=True, slots=1, check_values=False) as made:
         yield made
@@ -248,7 +248,7 @@ def test_a_damaged_database_is_built_again(cluster):
 
 
 def test_a_database_from_before_a_boot_is_built_again(cluster, monkeypatch, tmp_path):
-    monkeypatch.setattr("rainband.checkpoints.database.BOOT_ID", tmp_path / "boot")
+    monkeypatch.setattr("rainband.runtime.checkpoints.disk.database.BOOT_ID", tmp_path / "boot")
     (tmp_path / "boot").write_text("first")
     running = cluster.submit(job(Count(), 200, ON_DISK, keys=10**9, tasks=1, ends=False))
     cluster.advance(3)

@@ -16,10 +16,10 @@ from kit.chaos import wait
 from kit.needs import started
 from kit.placed import project_module
 from rainband import LocalCluster, TopologyBuilder
-from rainband.checkpoints.pieces import DamagedFile
-from rainband.checkpoints.storage import DELETED_TOGETHER, MissingFolder, RemoteStateFiles
-from rainband.client.stored_states import was_killed
+from rainband.client.backups.stored_states import was_killed
 from rainband.records.deploys import GetVersions
+from rainband.runtime.checkpoints.pieces import DamagedFile
+from rainband.runtime.checkpoints.storage import DELETED_TOGETHER, MissingFolder, RemoteStateFiles
 from rainband.sinks import FileSink
 
 totalled = project_module("totalled")

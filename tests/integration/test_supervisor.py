@@ -19,13 +19,13 @@ from servers import free_port
 from kit.patience import PATIENCE
 from rainband.client.client import Client
 from rainband.client.running import Running
-from rainband.clock import SystemClock
-from rainband.config.settings import Config
+from rainband.core.clock import SystemClock
+from rainband.core.config.settings import Config
 from rainband.errors import ClusterUnavailable, NotAllowed
-from rainband.messaging import frames
 from rainband.messaging.keys import Keys, cluster_keys
-from rainband.messaging.network import UNWANTED_LOOKS, ZmqNetwork
-from rainband.messaging.topology_numbers import topology_number
+from rainband.messaging.links import frames
+from rainband.messaging.links.network import UNWANTED_LOOKS, ZmqNetwork
+from rainband.messaging.links.topology_numbers import topology_number
 from rainband.records.placement import Assignment, Executor, Placement, Slot, TopologyStatus
 from rainband.supervisor import processes
 from rainband.supervisor.daemon import Supervisor

@@ -17,10 +17,10 @@ from kit import zookeeper
 from kit.chaos import wait
 from kit.stores import CLOCK, CREDENTIALS, opened, raw, stand, standing
 from kit.zookeeper import Ensemble
-from rainband.cluster.election import ElectionStatus
-from rainband.cluster.store import Delete, Put
-from rainband.cluster.zookeeper_connection import parse
 from rainband.errors import NotAllowed, StoreError
+from rainband.nimbus.store.election import ElectionStatus
+from rainband.nimbus.store.interface import Delete, Put
+from rainband.nimbus.store.zookeeper.connection import parse
 
 zookeeper.require()
 pytestmark = pytest.mark.usefixtures("patient_stores")

@@ -18,9 +18,9 @@ from kit import needs, zookeeper
 from kit.nimbuses import Nimbuses
 from kit.stores import opened
 from kit.zookeeper import Ensemble
-from rainband.config.settings import Config
+from rainband.core.config.settings import Config
 from rainband.errors import NotAllowed, RainbandError, UsageError
-from rainband.nimbus import storage
+from rainband.nimbus.store import opening as storage
 from rainband.supervisor import processes
 
 zookeeper.require()

@@ -21,11 +21,11 @@ from kit import zookeeper
 from kit.chaos import wait
 from kit.stores import CLOCK, CREDENTIALS, SESSION_S, opened, raw, stand, standing
 from kit.zookeeper import Ensemble
-from rainband.cluster.election import ElectionStatus, lease_length_s
-from rainband.cluster.store import Change, Delete, Put
-from rainband.cluster.zookeeper_connection import ZooKeeperTransaction, parse
-from rainband.cluster.zookeeper_store import CALL_S, ZooKeeperStore
 from rainband.errors import ClusterUnavailable, NotAllowed, Refused, StoreError, UsageError
+from rainband.nimbus.store.election import ElectionStatus, lease_length_s
+from rainband.nimbus.store.interface import Change, Delete, Put
+from rainband.nimbus.store.zookeeper.connection import ZooKeeperTransaction, parse
+from rainband.nimbus.store.zookeeper.store import CALL_S, ZooKeeperStore
 
 zookeeper.require()
 pytestmark = pytest.mark.usefixtures("patient_stores")
@@ -261,7 +261,7 @@ def test_a_wiped_root_is_not_begun_anew(url: str, tmp_path: Path) -> None:
 
 def test_a_newer_format_waits_for_every_candidate_and_then_shuts_out_older_ones(url, monkeypatch):
     with monkeypatch.context() as patch:
-        patch.setattr("rainband.cluster.zookeeper_election.identity_from", str)  # as up to 0.4.0
+        patch.setattr("rainband.nimbus.store.zookeeper.election.identity_from", str)  # as up to 0.4.0
         older = ZooKeeperStore(url, CREDENTIALS, session_s=SESSION_S)
     with opened(url) as leader, opened(url) as upgraded:
         try:
@@ -275,7 +275,7 @@ def test_a_newer_format_waits_for_every_candidate_and_then_shuts_out_older_ones(
             older.close()
         stand(upgraded, "127.0.0.1:2")
         wait(lambda: leader.allowed_format == 2)
-        monkeypatch.setattr("rainband.cluster.zookeeper_store.FORMAT", 1)
+        monkeypatch.setattr("rainband.nimbus.store.zookeeper.store.FORMAT", 1)
         assert upgraded.read_all().values == {}
         leader.write(epoch, [Put("counter", b"1", format=2)])
         with pytest.raises(StoreError, match="has format 2, but this rainband uses format 1"):
@@ -343,7 +343,7 @@ def test_the_lease_ends_by_the_clock_without_a_word_from_the_server(tmp_path: Pa
         ensemble.servers[0].stop()
         assert not store.standing(CLOCK.now() + lease_length_s(2.0)).leads
         standing(store, lambda s: not s.leads)
-        monkeypatch.setattr("rainband.cluster.zookeeper_store.CALL_S", CALL_S)  # the usual limit
+        monkeypatch.setattr("rainband.nimbus.store.zookeeper.store.CALL_S", CALL_S)  # the usual limit
         with pytest.raises(ClusterUnavailable, match="state store unavailable"):
             store.write(epoch, [Put("counter", b"1")])
         ensemble.servers[0].send(signal.SIGCONT)

@@ -6,14 +6,14 @@ from collections.abc import Callable, Mapping, Sequence
 from random import Random
 from typing import Self
 
-from rainband.clock import VirtualClock
-from rainband.cluster.positions import MemoryPositions
-from rainband.messaging.memory_network import Fate, MemoryHub
+from rainband.core.clock import VirtualClock
+from rainband.messaging.links.memory_network import Fate, MemoryHub
 from rainband.records.heartbeats import WorkerHeartbeat
 from rainband.records.placement import Assignment, Placement, Slot, TopologyStatus
+from rainband.runtime.host.positions import MemoryPositions
 from rainband.topology.builder import TopologyBuilder
 from rainband.topology.graph import Topology
-from rainband.worker.surroundings import Surroundings
+from rainband.worker.host_interface import Surroundings
 from rainband.worker.worker import Worker
 
 STARTED: list[Worker] = []  # a fixture closes their event loops after each test

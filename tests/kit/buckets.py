@@ -28,11 +28,11 @@ from kit.items import EVENTS, message
 from kit.needs import started
 from kit.reading import read
 from rainband.cli.main import run
-from rainband.cluster.savepoint_folder import SavepointFolder
+from rainband.connectors.files.source import downloads
+from rainband.connectors.files.source.listing import RemoteFiles
+from rainband.runtime.checkpoints.savepoint_folder import SavepointFolder
 from rainband.sources import FileSpout
 from rainband.sources.contract import Impasse
-from rainband.sources.files import downloads
-from rainband.sources.files.finding import RemoteFiles
 from rainband.supervisor import processes
 
 JOB = Path(__file__).parents[1] / "integration/project/bucket_job.py"

@@ -27,11 +27,12 @@ from kit.patience import PATIENCE
 from rainband.client.client import Client, Running
 from rainband.errors import ClusterUnavailable
 from rainband.messaging.keys import KEY_FILE, Keys, cluster_keys
-from rainband.messaging.rpc import TIMEOUT_S
+from rainband.messaging.rpc.calls import TIMEOUT_S
 from rainband.records.heartbeats import WorkerHeartbeat
 from rainband.records.placement import Assignment, Slot
 from rainband.records.statistics import Statistics
-from rainband.supervisor import ports, processes
+from rainband.supervisor import processes
+from rainband.supervisor.slots import ports
 from rainband.topology.graph import Topology
 
 FAULTS = Path(__file__).resolve().parents[1] / "faults"

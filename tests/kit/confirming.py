@@ -18,7 +18,7 @@ from servers.kafka import CACHE, KafkaBroker
 from servers.postgres import LogicalPostgres
 
 from kit.needs import missing, started
-from rainband.connections.kafka import committed_offsets
+from rainband.connectors.kafka.connection import committed_offsets
 
 QUEUED = 3000
 PUSHED = 200

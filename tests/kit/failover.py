@@ -12,13 +12,13 @@ from contextlib import contextmanager
 import pytest
 
 from kit.logins import ROWS, SinkProbe, SpoutProbe, probing
-from rainband.sources.sql import RECENT_ROWS
+from rainband.connectors.database.source import RECENT_ROWS
 
 RETRIES_S = 1.5  # for a few retries of a sink, which reports only its first failure
 SHORT_TIMEOUTS = {
-    "rainband.connections.keepalive.IDLE_S": 1,
-    "rainband.connections.keepalive.INTERVAL_S": 1,
-    "rainband.connections.keepalive.SILENCE_S": 2,
+    "rainband.connectors.database.keepalive.IDLE_S": 1,
+    "rainband.connectors.database.keepalive.INTERVAL_S": 1,
+    "rainband.connectors.database.keepalive.SILENCE_S": 2,
     "rainband.sources.partitions.PAUSE_MAX_S": 1,
 }
 

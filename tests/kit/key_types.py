@@ -3,7 +3,7 @@
 from contextlib import closing
 from types import SimpleNamespace
 
-from rainband.connections.databases import engine_of
+from rainband.connectors.database.connection import engine_of
 from rainband.tables import SqlTable
 
 

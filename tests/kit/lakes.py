@@ -23,7 +23,7 @@ from servers.daemon import wait_for_port
 
 from kit.sinks import tuples
 from rainband import Batch, FailTuple, ReliableSpout, TopologyBuilder, TopologyContext, Tuple
-from rainband.connections.iceberg import open_catalog
+from rainband.connectors.lake.iceberg_catalog import open_catalog
 from rainband.sinks import DeltaSink, IcebergSink
 from rainband.sources import DeltaSpout, IcebergSpout
 

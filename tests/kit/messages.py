@@ -2,7 +2,7 @@
 
 import msgspec
 
-from rainband.messaging.packing import ROW_BYTES_MAX, pack_row
+from rainband.messaging.codec.packing import ROW_BYTES_MAX, pack_row
 from rainband.worker.flow.wire import IdBuffer
 
 

@@ -20,8 +20,8 @@ from kit.logins import SECRET, Login, SpoutProbe, check_login
 from kit.notes import Note, notes
 from kit.snapshots import VISITS, check_interrupted_snapshot, count_in_stream
 from rainband import LocalCluster, TopologyBuilder, UsageError
+from rainband.connectors.mysql.source import binlog, reader, snapshot, stream
 from rainband.sources import MySqlChanges
-from rainband.sources.mysql import binlog, reader, snapshot, stream
 from rainband.testing import check_source
 
 LONG = bool(os.environ.get("RAINBAND_LONG"))
@@ -885,11 +885,11 @@ class MySqlChangesContract:
         check_query(script, has_followed_all)
 
     def test_the_editor_finds_types_that_a_query_can_read(self, server, monkeypatch):
-        from rainband.editor.previews import Previewer
-        from rainband.editor.records import PreviewOrder
         from rainband.topology.secrets import Secrets
+        from rainband.ui.editor.previews.previewer import Previewer
+        from rainband.ui.editor.records import PreviewOrder
 
-        monkeypatch.setattr("rainband.editor.samples.READ_S", 60.0)
+        monkeypatch.setattr("rainband.ui.editor.previews.samples.READ_S", 60.0)
         cases = fill_with_every_type(server)
         text = f"CREATE TABLE every WITH (connector = 'mysql-changes', url = '{server.url}');"
         *_, (_, step) = Previewer(Secrets()).steps(PreviewOrder(text))

@@ -16,11 +16,11 @@ from servers import free_port
 
 from kit.chaos import CALL_S, wait
 from kit.patience import PATIENCE
-from rainband.config.settings import Config
+from rainband.core.config.settings import Config
 from rainband.errors import RainbandError
 from rainband.messaging.keys import Keys, cluster_keys
-from rainband.messaging.rpc import RpcClient
-from rainband.nimbus import storage
+from rainband.messaging.rpc.calls import RpcClient
+from rainband.nimbus.store import opening as storage
 from rainband.records.requests import GetCluster
 from rainband.records.statistics import ClusterSummary
 
@@ -29,7 +29,7 @@ SETTINGS: dict[str, object] = {SESSION: SESSION_S, "nimbus.monitor.freq.secs": 0
 CODE = """
 import sys
 from rainband.cli.commands.daemons import log_to_stderr
-from rainband.config.settings import Config
+from rainband.core.config.settings import Config
 from rainband.errors import RainbandError
 from rainband.nimbus import service
 import msgspec

@@ -7,15 +7,15 @@ from __future__ import annotations
 
 import msgspec
 
-from rainband.clock import VirtualClock
-from rainband.messaging.memory_network import MemoryHub
+from rainband.core.clock import VirtualClock
+from rainband.messaging.links.memory_network import MemoryHub
 from rainband.nimbus.entries import TopologyEntry, TopologyRow
 from rainband.nimbus.reporting.statistics import TopologyStatistics
 from rainband.nimbus.workers.reports import WorkerReports
 from rainband.records.placement import Assignment, Placement, Slot, TopologyStatus
 from rainband.records.statistics import Statistics
 from rainband.topology.graph import Topology
-from rainband.worker.surroundings import Surroundings
+from rainband.worker.host_interface import Surroundings
 from rainband.worker.worker import Worker
 
 HOP_S = 0.0001

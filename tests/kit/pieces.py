@@ -3,8 +3,9 @@
 from contextlib import contextmanager
 from unittest.mock import patch
 
-from rainband.worker.checkpointing import disk_state, disk_tables
-from rainband.worker.checkpointing.budget import MemoryBudget
+from rainband.worker.checkpointing.disk import state as disk_state
+from rainband.worker.checkpointing.disk import tables as disk_tables
+from rainband.worker.checkpointing.disk.memory_budget import MemoryBudget
 
 
 @contextmanager

@@ -7,19 +7,19 @@ from importlib import import_module
 
 import pytest
 
-from rainband.connections.addresses import MQTT, POSTGRES, RABBITMQ, REDIS, STOMP, Address, Server
-from rainband.connections.cassandra import CASSANDRA, CassandraConnection
-from rainband.connections.clickhouse import CLICKHOUSE, ClickHouseConnection
-from rainband.connections.databases import engine_of
-from rainband.connections.mongodb import MongoAddress
-from rainband.connections.mqtt import VERSIONS, MqttConnection
-from rainband.connections.mysql import MySqlAddress
-from rainband.connections.nats import NATS, NatsConnection
-from rainband.connections.pulsar import PULSAR, PulsarConnection
-from rainband.connections.rabbit import RabbitConnection
-from rainband.connections.redis import RedisConnection
-from rainband.connections.search import SEARCH, SearchConnection
-from rainband.connections.stomp import StompConnection
+from rainband.connectors.activemq.connection import StompConnection
+from rainband.connectors.addresses import MQTT, POSTGRES, RABBITMQ, REDIS, STOMP, Address, Server
+from rainband.connectors.cassandra.connection import CASSANDRA, CassandraConnection
+from rainband.connectors.clickhouse.connection import CLICKHOUSE, ClickHouseConnection
+from rainband.connectors.database.connection import engine_of
+from rainband.connectors.database.mysql_connection import MySqlAddress
+from rainband.connectors.mongodb.connection import MongoAddress
+from rainband.connectors.mqtt.connection import VERSIONS, MqttConnection
+from rainband.connectors.nats.connection import NATS, NatsConnection
+from rainband.connectors.pulsar.connection import PULSAR, PulsarConnection
+from rainband.connectors.rabbitmq.connection import RabbitConnection
+from rainband.connectors.redis.connection import RedisConnection
+from rainband.connectors.search.connection import SEARCH, SearchConnection
 
 TLS_HANDSHAKE = b"\x16\x03"
 POSTGRES_SSL_REQUEST = (8).to_bytes(4) + (80877103).to_bytes(4)
@@ -87,7 +87,7 @@ def use_mysql_log(url):
 
 
 def use_postgres_log(url):
-    import_module("rainband.sources.postgres.catalog").connect(server_at(POSTGRES, url))
+    import_module("rainband.connectors.postgres.catalog").connect(server_at(POSTGRES, url))
 
 
 def use_sql(url):

@@ -8,8 +8,8 @@ import pytest
 from servers.queues import Artemis
 
 from kit.needs import started
-from rainband.connections.addresses import STOMP, Address, Server
-from rainband.connections.stomp import StompConnection
+from rainband.connectors.activemq.connection import StompConnection
+from rainband.connectors.addresses import STOMP, Address, Server
 from rainband.sinks import PubSubSink, SqsSink, StompSink
 from rainband.sources import PubSubSpout, SqsSpout, StompSpout
 

@@ -8,7 +8,7 @@ import pytest
 from google.protobuf.descriptor_pb2 import EnumValueDescriptorProto
 
 from kit.sinks import tuples
-from rainband.connections import freshness
+from rainband.connectors import freshness
 from rainband.formats import Avro, Decoder, Fields, Json, MessageEncoder, Protobuf
 
 

@@ -5,7 +5,7 @@ from contextlib import contextmanager
 from unittest import mock
 
 from rainband.sql.running import outlet
-from rainband.worker.bolts.table_outlet import SinkOutlet
+from rainband.worker.bolts.sinks.table_outlet import SinkOutlet
 
 PATHS = ("rows", "tables")
 

@@ -2,10 +2,10 @@
 
 import contextlib
 
-from rainband.checkpoints.file_chain import FileChain
-from rainband.checkpoints.parts import part_records
-from rainband.checkpoints.snapshot import Snapshot
 from rainband.records.checkpoints import FORMAT, CheckpointPart
+from rainband.runtime.checkpoints.file_chain import FileChain
+from rainband.runtime.checkpoints.parts import part_records
+from rainband.runtime.checkpoints.snapshot import Snapshot
 from rainband.state.fingerprints import StoredClasses
 
 

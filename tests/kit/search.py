@@ -298,7 +298,7 @@ class SearchContract(TableSinkContract):
     @pytest.mark.parametrize("delete_if", [None, {"op": "delete"}])
     @pytest.mark.parametrize("suffix", ["-eu", "-{region}"])
     def test_a_key_on_an_alias_with_several_indexes_is_reported(self, store, monkeypatch, suffix, delete_if):
-        monkeypatch.setattr("rainband.connections.freshness.FRESH_S", 0)
+        monkeypatch.setattr("rainband.connectors.freshness.FRESH_S", 0)
         alias = f"{store.index}-eu"
         with task(store.sink(suffix, key=["region", "id"], delete_if=delete_if)) as sink:
 

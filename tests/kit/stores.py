@@ -9,10 +9,10 @@ from typing import Any
 from kazoo.client import KazooClient
 
 from kit.chaos import wait
-from rainband.clock import SystemClock
-from rainband.cluster.election import ElectionStatus
-from rainband.cluster.zookeeper_connection import parse
-from rainband.cluster.zookeeper_store import ZooKeeperStore
+from rainband.core.clock import SystemClock
+from rainband.nimbus.store.election import ElectionStatus
+from rainband.nimbus.store.zookeeper.connection import parse
+from rainband.nimbus.store.zookeeper.store import ZooKeeperStore
 
 CLOCK = SystemClock()
 CREDENTIALS = "rainband:a secret of the tests"

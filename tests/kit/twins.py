@@ -9,8 +9,8 @@ from pathlib import Path
 from random import Random
 from types import SimpleNamespace
 
-from rainband.messaging import packing
-from rainband.state import hash_tables
+from rainband.messaging.codec import packing
+from rainband.state.copying import hash_tables
 from rainband.worker.flow import cells
 
 VALUE, NUMBER, REAL, TRUTH = ctypes.py_object, ctypes.c_int64, ctypes.c_double, ctypes.c_bool

@@ -17,9 +17,9 @@ import pytest
 from servers import free_port
 
 from kit.chaos import Arena, wait
-from rainband.config.settings import Config
+from rainband.core.config.settings import Config
 from rainband.messaging.keys import cluster_keys
-from rainband.messaging.rpc import RpcClient
+from rainband.messaging.rpc.calls import RpcClient
 from rainband.ui.access import Role
 from rainband.ui.server import PageServer
 from rainband.ui.tokens import TokenFile

@@ -7,8 +7,8 @@ import asyncio
 from collections import Counter
 
 from rainband import State, StatefulBolt
-from rainband.checkpoints.files import INPUTS
-from rainband.checkpoints.parts import part_records
+from rainband.runtime.checkpoints.files import INPUTS
+from rainband.runtime.checkpoints.parts import part_records
 from simulation.stateful import Seen, StatefulLoad, StateOracle
 
 

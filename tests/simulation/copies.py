@@ -11,18 +11,18 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from rainband.checkpoints.copied_files import CopiedStateFiles
-from rainband.checkpoints.pieces import DamagedFile
-from rainband.checkpoints.storage import Listing
 from rainband.errors import ClusterUnavailable, RainbandError
-from rainband.host.copy_store import COPIES, CopyStore, find_copy, read_copy
-from rainband.host.directories import STATE
-from rainband.host.overflow_folders import OVERFLOW, list_filled_folders
-from rainband.messaging.rpc import error_of
+from rainband.messaging.rpc.calls import error_of
 from rainband.records.checkpoints import PassPart
 from rainband.records.copies import Addressee, ReadFile
 from rainband.records.heartbeats import DiskSpace
 from rainband.records.requests import Failure
+from rainband.runtime.checkpoints.copied_files import CopiedStateFiles
+from rainband.runtime.checkpoints.pieces import DamagedFile
+from rainband.runtime.checkpoints.storage import Listing
+from rainband.runtime.host.copy_store import COPIES, CopyStore, find_copy, read_copy
+from rainband.runtime.host.directories import STATE
+from rainband.runtime.host.overflow_folders import OVERFLOW, list_filled_folders
 from rainband.supervisor.copies.keeper import CopyKeeper
 from rainband.supervisor.copies.overflow_sender import send_folder
 from rainband.supervisor.copies.relay import PartRelay

@@ -19,16 +19,17 @@ from unittest.mock import patch
 import msgspec
 
 from kit.pieces import tiny_pieces
-from rainband.checkpoints import file_chain
-from rainband.clock import VirtualClock
-from rainband.host.messages import CheckpointDone
-from rainband.messaging.memory_network import MemoryHub
+from rainband.core.clock import VirtualClock
+from rainband.messaging.links.memory_network import MemoryHub
 from rainband.nimbus.checkpointing.checkpoints import TopologyCheckpoints
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.heartbeats import WorkerState
 from rainband.records.placement import Assignment, Placement, Slot, TopologyStatus
-from rainband.worker.checkpointing import disk_chain, disk_tables
-from rainband.worker.surroundings import Surroundings
+from rainband.runtime.checkpoints import file_chain
+from rainband.runtime.host.messages import CheckpointDone
+from rainband.worker.checkpointing.disk import chain as disk_chain
+from rainband.worker.checkpointing.disk import tables as disk_tables
+from rainband.worker.host_interface import Surroundings
 from rainband.worker.tasks.local_task import LocalTask
 from rainband.worker.worker import Worker
 from simulation.at_least_once import EarlyLoad, EarlyOracle

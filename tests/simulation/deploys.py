@@ -5,16 +5,16 @@ import shutil
 import threading
 from pathlib import Path
 
-from rainband.checkpoints.assignments import needed_files, selected
+from rainband.client.deploys.submission import deliver
 from rainband.client.savepoints import UNCHANGED
-from rainband.client.submission import deliver
 from rainband.errors import ClusterUnavailable, RainbandError
-from rainband.host.directories import database_path
-from rainband.messaging.rpc import error_of
+from rainband.messaging.rpc.calls import error_of
 from rainband.records.deploys import LoadResult
 from rainband.records.requests import Failure, Piece
+from rainband.runtime.checkpoints.key_group_assignments import needed_files, selected
+from rainband.runtime.host.directories import database_path
 from rainband.topology.plan import Plan
-from rainband.worker.checkpointing.savepoints import check_savepoint
+from rainband.worker.checkpointing.restore.savepoints import check_savepoint
 from rainband.worker.process.savepoint_files import SavepointFiles
 from rainband.worker.process.warm_up import take_over, warm_up
 from simulation.client import ASK_S

@@ -6,9 +6,9 @@ import hashlib
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from rainband.cluster.blobs import MemoryBlobs
-from rainband.cluster.store import FORMAT, Change, Put, StoredState, check_changes, stale_epoch
 from rainband.errors import StoreError
+from rainband.nimbus.store.blobs import MemoryBlobs
+from rainband.nimbus.store.interface import FORMAT, Change, Put, StoredState, check_changes, stale_epoch
 
 if TYPE_CHECKING:
     from simulation.nimbus_process import NimbusProcess

@@ -15,10 +15,10 @@ import msgspec
 from kazoo import exceptions as zk
 from kazoo.handlers.threading import KazooTimeoutError
 
-from rainband.cluster.store import FIRST_FORMAT
-from rainband.cluster.zookeeper_connection import LOST, ZooKeeperAddress, ZooKeeperConnection
-from rainband.cluster.zookeeper_election import ZooKeeperElection
-from rainband.cluster.zookeeper_store import ClusterFacts, LargeValue, ZooKeeperStore
+from rainband.nimbus.store.interface import FIRST_FORMAT
+from rainband.nimbus.store.zookeeper.connection import LOST, ZooKeeperAddress, ZooKeeperConnection
+from rainband.nimbus.store.zookeeper.election import ZooKeeperElection
+from rainband.nimbus.store.zookeeper.store import ClusterFacts, LargeValue, ZooKeeperStore
 from simulation.disks import Disk
 
 if TYPE_CHECKING:

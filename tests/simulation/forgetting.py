@@ -20,10 +20,10 @@ from collections import Counter
 from math import inf
 
 from rainband import Bolt, FailTuple, TopologyBuilder, Wakeup
-from rainband.checkpoints.files import LETTERS
-from rainband.checkpoints.parts import part_records
+from rainband.runtime.checkpoints.files import LETTERS
+from rainband.runtime.checkpoints.parts import part_records
 from rainband.sources import Reader, Source, SourceSpout
-from rainband.topology.source_traits import SourceTraits
+from rainband.topology.traits.source_traits import SourceTraits
 from rainband.worker.letters.kept import decode_letter
 from simulation import stateful
 from simulation.holding import Batcher

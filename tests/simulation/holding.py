@@ -7,7 +7,7 @@ The loads in `BAD_DAYS` each begin with a long time in which their bolt can fini
 """
 
 from rainband import Bolt, ManualBolt, Spout
-from rainband.worker.bolts.held_tuples import TUPLE_BYTES
+from rainband.worker.bolts.manual.held_tuples import TUPLE_BYTES
 from simulation.stateful import FIELDS, Seen, StatefulLoad
 from simulation.topologies import Trouble
 

@@ -15,25 +15,26 @@ from typing import TYPE_CHECKING, Any, cast
 
 import msgspec
 
-from rainband.checkpoints.pieces import DamagedFile
-from rainband.checkpoints.verification import verified
-from rainband.cluster.positions import MemoryPositions
 from rainband.errors import StoreError, SupervisorReplaced
-from rainband.host.heartbeat_budget import PositionTurns
-from rainband.host.messages import FromWorker, ToWorker
 from rainband.records.checkpoints import CheckpointPart, PassPart
 from rainband.records.deploys import CheckLoad, LoadResult
 from rainband.records.heartbeats import HeartbeatReply, HeartbeatWanted, SpareReport
 from rainband.records.placement import Assignment
 from rainband.records.questions import Answer
 from rainband.records.requests import Done, Download, Failure, Piece, Response, StateCopied, Upload
-from rainband.supervisor import core, slot
+from rainband.runtime.checkpoints.pieces import DamagedFile
+from rainband.runtime.checkpoints.verification import verified
+from rainband.runtime.host.heartbeat_budget import PositionTurns
+from rainband.runtime.host.messages import FromWorker, ToWorker
+from rainband.runtime.host.positions import MemoryPositions
+from rainband.supervisor import core
 from rainband.supervisor.core import ReportTimes, SupervisorAction, SupervisorCore
 from rainband.supervisor.disk import SupervisorMemory, WorkerRecord
 from rainband.supervisor.nimbus_link import patience_s
-from rainband.supervisor.slot import SlotPhase, SlotTimeouts
-from rainband.supervisor.slot_controller import SlotController, worker_reports
-from rainband.supervisor.worker_liveness import ProcessSample, WorkerLiveness
+from rainband.supervisor.slots import slot
+from rainband.supervisor.slots.slot import SlotPhase, SlotTimeouts
+from rainband.supervisor.slots.slot_controller import SlotController, worker_reports
+from rainband.supervisor.slots.worker_liveness import ProcessSample, WorkerLiveness
 from simulation.copies import HostDisk, SimCopyService
 from simulation.deploys import LOAD_S, HostFiles
 from simulation.drains import check_copy_may_go

@@ -6,7 +6,7 @@ L1 in each manifest, the list of a key is what its rows make of it
 from __future__ import annotations
 
 from rainband import ListState
-from rainband.checkpoints.parts import part_records
+from rainband.runtime.checkpoints.parts import part_records
 from simulation.stateful import Keep, StatefulLoad, StateOracle
 
 

@@ -9,13 +9,13 @@ import contextlib
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, cast
 
-from rainband.cluster.election import OnlyCandidate
-from rainband.config.settings import Config
+from rainband.core.config.settings import Config
 from rainband.errors import ClusterUnavailable, RainbandError
-from rainband.messaging.rpc import error_of
+from rainband.messaging.rpc.calls import error_of
 from rainband.nimbus.bundle_replication import UPKEEP_S, BundleReplication
 from rainband.nimbus.service import NimbusService
-from rainband.nimbus.storage import OpenedStorage
+from rainband.nimbus.store.election import OnlyCandidate
+from rainband.nimbus.store.opening import OpenedStorage
 from rainband.records.heartbeats import HeartbeatWanted, SupervisorHeartbeat
 from rainband.records.requests import Failure, Request, Response
 from simulation.disks import Crash, SimBlobs, SimStore

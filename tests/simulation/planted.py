@@ -14,10 +14,10 @@ from rainband.acker.ledger import AckerEntry, Ledger, Verdict
 from rainband.acker.pending import COUNTER_MASK, PendingTrees
 from rainband.acker.tree import Tree, TreeGroup
 from rainband.groupings import choosers
-from rainband.messaging import frames
-from rainband.messaging.link import Link
-from rainband.messaging.link_receiver import LinkReceiver
-from rainband.messaging.links import Links
+from rainband.messaging.links import frames
+from rainband.messaging.links.link import Link
+from rainband.messaging.links.pool import Links
+from rainband.messaging.links.receiver import LinkReceiver
 from rainband.nimbus import core
 from rainband.nimbus.core import NimbusCore
 from rainband.nimbus.deploys import lifecycle
@@ -27,7 +27,8 @@ from rainband.nimbus.hosts.liveness import Liveness
 from rainband.nimbus.placement import assignments, scheduler
 from rainband.nimbus.placement.capacity import Capacity
 from rainband.records.placement import Assignment, TopologyStatus
-from rainband.supervisor import assignment_changes, slot
+from rainband.supervisor import assignment_changes
+from rainband.supervisor.slots import slot
 from rainband.worker.flow.edge_ids import EdgeIdGenerator
 from rainband.worker.flow.emitters import BoltEmitter, ManualEmitter
 from rainband.worker.flow.inbound import Inbound
@@ -40,10 +41,10 @@ from rainband.worker.spouts.local_spout import LocalSpout
 from rainband.worker.spouts.task import SpoutTask
 from rainband.worker.spouts.unfinished import UnfinishedRows
 from rainband.worker.tasks.local_task import LocalTask
+from rainband.worker.trees.failure_reasons import FAILED
 from rainband.worker.trees.pending_limit import PendingLimit
 from rainband.worker.trees.stalls import LoopStalls
 from rainband.worker.trees.tracker import TreeTracker
-from rainband.worker.trees.verdicts import FAILED
 from rainband.worker.wiring import Wiring
 from rainband.worker.worker import Worker
 from simulation.disks import SimStore

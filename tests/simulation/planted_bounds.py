@@ -8,7 +8,7 @@ from rainband.acker.ledger import Ledger
 from rainband.groupings.choosers import Shuffle
 from rainband.nimbus.service import NimbusService
 from rainband.supervisor.core import SupervisorCore
-from rainband.supervisor.slot_controller import SlotController
+from rainband.supervisor.slots.slot_controller import SlotController
 from rainband.worker.flow.inbound import Inbound
 from rainband.worker.flow.run_queue import Cause
 from rainband.worker.flow.targets import BackPressureGate, Target

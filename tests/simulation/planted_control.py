@@ -8,18 +8,19 @@ from typing import Any
 
 import msgspec
 
-from rainband.cluster import election, zookeeper_election
-from rainband.cluster.election import Candidate, LeaderLease
-from rainband.cluster.zookeeper_store import ClusterFacts, NodeChange, ZooKeeperStore
 from rainband.errors import RainbandError, StoreError
 from rainband.nimbus import core, service
 from rainband.nimbus.core import NimbusCore
 from rainband.nimbus.entries import TopologyEntry, read_entries
 from rainband.nimbus.reporting.queries import Queries
 from rainband.nimbus.service import NimbusService
+from rainband.nimbus.store import election
+from rainband.nimbus.store.election import Candidate, LeaderLease
+from rainband.nimbus.store.zookeeper import election as zookeeper_election
+from rainband.nimbus.store.zookeeper.store import ClusterFacts, NodeChange, ZooKeeperStore
 from rainband.nimbus.topologies import KnownTopologies
 from rainband.records.requests import ListTopologies, Response, Submit
-from rainband.supervisor import slot
+from rainband.supervisor.slots import slot
 from rainband.worker.trees.tracker import TreeTracker
 from simulation.disks import SimBlobs
 from simulation.hosts import SimSlotController

@@ -12,8 +12,8 @@ A stale spout may still hear of an old checkpoint, so P1 accepts any manifest si
 from collections import Counter
 
 from rainband import FailTuple
-from rainband.checkpoints.files import INPUTS, SINK
-from rainband.checkpoints.parts import part_records
+from rainband.runtime.checkpoints.files import INPUTS, SINK
+from rainband.runtime.checkpoints.parts import part_records
 from simulation.stateful import AsyncKeep, Source, StatefulLoad, StateOracle, Store
 
 

@@ -11,17 +11,17 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from rainband.host.exit_codes import NEVER_RAN_CODE, NEW_PROCESS_CODE
-from rainband.host.messages import Assign, HeartbeatMessage, Hello, Loading, PartWritten, Stop, ToWorker
 from rainband.records.checkpoints import CheckpointPart
 from rainband.records.heartbeats import WorkerState
 from rainband.records.placement import Assignment, Slot
+from rainband.runtime.host.exit_codes import NEVER_RAN_CODE, NEW_PROCESS_CODE
+from rainband.runtime.host.messages import Assign, HeartbeatMessage, Hello, Loading, PartWritten, Stop, ToWorker
 from rainband.supervisor.processes import ProcessExit, ProcessIdentity
 from rainband.worker.flow.edge_ids import EdgeIdGenerator
+from rainband.worker.host_interface import Surroundings
 from rainband.worker.process.reuse import ProcessReuse
 from rainband.worker.shell import WorkerShell, waiting_for_generation
 from rainband.worker.spouts.local_spout import LocalSpout
-from rainband.worker.surroundings import Surroundings
 from rainband.worker.worker import Worker
 from simulation.copies import SeparateStateFiles
 from simulation.observer import Observer

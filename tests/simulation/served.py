@@ -14,17 +14,17 @@ from random import Random
 from types import SimpleNamespace
 
 from rainband import State, StatefulBolt, TopologyBuilder
-from rainband.clock import VirtualClock
+from rainband.core.clock import VirtualClock
 from rainband.drpc import DRPCTimeout, serve
 from rainband.drpc.owners import Link, Owners
 from rainband.drpc.protocol import Refusal, Reply
 from rainband.drpc.requests import Request, Requests
 from rainband.drpc.served import make_offer
-from rainband.messaging.memory_network import MemoryHub
+from rainband.messaging.links.memory_network import MemoryHub
 from rainband.nimbus.checkpointing.checkpoints import TopologyCheckpoints
 from rainband.records.placement import Assignment, Slot, TopologyStatus
 from rainband.sources import GeneratedSpout
-from rainband.worker.bolts.served_calls import IncomingCall
+from rainband.worker.bolts.stateful.served_calls import IncomingCall
 from simulation.dense import DenseCluster
 
 CARDS = ("ann", "ben", "cy")

@@ -18,14 +18,14 @@ from collections.abc import Callable, Iterator, Sequence
 from random import Random
 from typing import Any
 
-from rainband.checkpoints.files import INPUTS, SINK, SPOUT, MemoryStateFiles
-from rainband.checkpoints.parts import part_records
-from rainband.checkpoints.run_folder import LISTED
 from rainband.errors import StoreError
 from rainband.nimbus.checkpointing.checkpoint_records import read_checkpoint
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.manifests import Manifest
 from rainband.records.placement import Assignment
+from rainband.runtime.checkpoints.files import INPUTS, SINK, SPOUT, MemoryStateFiles
+from rainband.runtime.checkpoints.parts import part_records
+from rainband.runtime.checkpoints.run_folder import LISTED
 from rainband.topology.batches import Batch
 from rainband.topology.builder import TopologyBuilder
 from rainband.topology.components import Bolt, ReliableSpout, Sink, StatefulBolt

@@ -6,7 +6,7 @@ from unittest.mock import patch
 import pytest
 
 from kit.placed import LONG
-from rainband.checkpoints.assignments import BroadcastHeirs
+from rainband.runtime.checkpoints.key_group_assignments import BroadcastHeirs
 from simulation.faults import draw_faults
 from simulation.options import Options, draw
 from simulation.reports import report

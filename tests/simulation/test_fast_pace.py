@@ -9,8 +9,8 @@ from unittest.mock import patch
 
 import pytest
 
-from rainband.checkpoints.file_chain import Mirror
 from rainband.nimbus.checkpointing.coordinator import CheckpointCoordinator
+from rainband.runtime.checkpoints.file_chain import Mirror
 from rainband.worker.checkpointing import pace, protocol
 from simulation.dense import run_mirrored, run_on_disk, run_paced
 from simulation.faults import draw_faults

@@ -5,8 +5,8 @@ from concurrent.futures import Future
 
 import pytest
 
-from rainband.checkpoints.file_chain import FileChain
-from rainband.checkpoints.storage import Listing
+from rainband.runtime.checkpoints.file_chain import FileChain
+from rainband.runtime.checkpoints.storage import Listing
 from rainband.worker.checkpointing import file_watch
 from simulation.dense import run_dense, run_mirrored, run_on_disk
 from simulation.stateful import SimStateFiles

@@ -9,12 +9,12 @@ from random import Random
 import pytest
 
 from kit.placed import LONG
-from rainband.host import copy_store
-from rainband.host.overflow_folders import overflow_path
 from rainband.nimbus.hosts.overflow_hosts import OverflowHosts
 from rainband.records.drains import Drain
 from rainband.records.health import Verdict
 from rainband.records.requests import Done, GetStatistics, Kill
+from rainband.runtime.host import copy_store
+from rainband.runtime.host.overflow_folders import overflow_path
 from rainband.supervisor.copies import overflow_sender
 from rainband.topology.secrets import Secrets
 from simulation.campaign import run_seed

@@ -8,7 +8,7 @@ from random import Random
 import pytest
 
 from rainband import Batch, FailTuple
-from rainband.worker.bolts import sinks
+from rainband.worker.bolts.sinks import processor as sinks
 from simulation.at_least_once import EarlyLoad
 from simulation.dense import DenseCluster
 from simulation.stateful import StatefulLoad, Store

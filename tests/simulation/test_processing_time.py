@@ -13,7 +13,7 @@ import pytest
 
 from kit.placed import LONG
 from rainband import Bolt, LocalCluster, ReliableSpout, Sessions, Sink, TopologyBuilder, Tumbling, WindowedBolt
-from rainband.watermarks.exchange import WatermarkExchange
+from rainband.worker.watermarks.exchange import WatermarkExchange
 from rainband.worker.wiring import Wiring
 
 WORLD = SimpleNamespace()
@@ -89,7 +89,9 @@ def skewed_hosts(monkeypatch):
 
     monkeypatch.setattr(Wiring, "__init__", init)
     # On a virtual clock, watermarks would otherwise never pass through a hub.
-    monkeypatch.setattr("rainband.worker.watermarks.WatermarkExchange", lambda plan, at, _: WatermarkExchange(plan, at))
+    monkeypatch.setattr(
+        "rainband.worker.task_watermarks.WatermarkExchange", lambda plan, at, _: WatermarkExchange(plan, at)
+    )
 
 
 def disturb(trouble, running, job):

@@ -9,7 +9,7 @@ from kit.placed import LONG
 from kit.timed_rows import now, timed_cluster, timed_rows, trickle
 from rainband import Sink, Tumbling
 from rainband.streams import StreamBuilder
-from rainband.watermarks.exchange import WatermarkExchange
+from rainband.worker.watermarks.exchange import WatermarkExchange
 
 ROWS_PER_S = 10
 SECONDS = 8
@@ -37,7 +37,7 @@ def exchanges(monkeypatch):
         made.append(WatermarkExchange(plan, here))
         return made[-1]
 
-    monkeypatch.setattr("rainband.worker.watermarks.WatermarkExchange", make_exchange)
+    monkeypatch.setattr("rainband.worker.task_watermarks.WatermarkExchange", make_exchange)
     return made
 
 

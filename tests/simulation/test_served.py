@@ -2,8 +2,8 @@
 
 import os
 
-from rainband.worker.bolts.served_calls import ServedCalls
-from rainband.worker.bolts.serving_task import ServingTask
+from rainband.worker.bolts.stateful.served_calls import ServedCalls
+from rainband.worker.bolts.stateful.serving_task import ServingTask
 from simulation.served import run_served
 
 SEEDS = range(1, 201 if os.environ.get("RAINBAND_LONG") else 7)

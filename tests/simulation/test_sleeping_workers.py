@@ -25,9 +25,9 @@ from kit.placed import LONG
 from rainband import Bolt, ListState, LocalCluster, State, StatefulBolt, TopologyBuilder, Tumbling, WindowedBolt
 from rainband.local import engine
 from rainband.sources import Reader, Source, SourceSpout, Wakeup
+from rainband.worker.host_interface import Surroundings
 from rainband.worker.spouts.source_sleep import GATHER_S
-from rainband.worker.surroundings import Surroundings
-from rainband.worker.watermarks import REFRESH_S
+from rainband.worker.task_watermarks import REFRESH_S
 
 WORLD = SimpleNamespace()
 PASS_S = 0.0001

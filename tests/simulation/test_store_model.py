@@ -15,8 +15,8 @@ from typing import Any, cast
 import pytest
 from hypothesis import given, settings
 
-from rainband.cluster.store import Change, Put, Store
 from rainband.errors import StoreError
+from rainband.nimbus.store.interface import Change, Put, Store
 from simulation.disks import SimStore
 from simulation.nimbus_process import NimbusProcess
 from simulation.options import Options

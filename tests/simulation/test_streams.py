@@ -230,7 +230,7 @@ def test_a_running_total_that_gets_only_numbers_emits_every_update_in_order(seed
     job.reader, job.tasks = "append", 1
     expected = job.outcome(seed, updates="all")
     monkeypatch.setattr("rainband.local.engine.RecordingInstruments", lambda *_: None)
-    monkeypatch.setattr("rainband.streams.combining.TRIAL_NUMBERS", 3)
+    monkeypatch.setattr("rainband.streams.running.combining.TRIAL_NUMBERS", 3)
     assert any(source.each_row for source in job.topology().plan.components["total"].inputs)
     troubles = Random(seed).sample(["kill", "kill", {}, {"updates": "all"}], BURSTS)
     assert job.outcome(seed, troubles)[:2] == expected[:2]

@@ -26,16 +26,16 @@ from kit.sinks import tuples
 from kit.snapshots import VISITS, check_interrupted_snapshot, count_in_stream
 from kit.table_sinks import InMongoDb, TableSinkContract
 from rainband import Batch, FailTuple, LocalCluster, TopologyBuilder, TopologyContext, UsageError, run_bolt
-from rainband.editor.previews import Previewer
-from rainband.editor.records import PreviewOrder
-from rainband.messaging.values import decode_rows, encode_rows
+from rainband.connectors.mongodb.source.reader import ChangeReader
+from rainband.messaging.codec.values import decode_rows, encode_rows
 from rainband.sinks import MongoSink
 from rainband.sources import MongoChanges
-from rainband.sources.mongodb.reader import ChangeReader
 from rainband.sql import Query
 from rainband.tables import EnrichBolt, MongoTable, TableUnavailable
 from rainband.testing import check_sink, check_source
 from rainband.topology.secrets import Secrets
+from rainband.ui.editor.previews.previewer import Previewer
+from rainband.ui.editor.records import PreviewOrder
 
 ID = bson.ObjectId("65f000000000000000000001")
 MOMENT = datetime(2026, 3, 4, 5, 6, 7, 8000, UTC)
@@ -191,7 +191,7 @@ def test_each_change_once_although_the_snapshot_is_interrupted(db, url, collatio
             mirror.update({} if op == "delete" else {at: v})
 
     for turn in range(15):
-        monkeypatch.setattr("rainband.sources.mongodb.reader.ROUND_S", [-1, 60][turn % 2])
+        monkeypatch.setattr("rainband.connectors.mongodb.source.reader.ROUND_S", [-1, 60][turn % 2])
         with reading(spout, position) as read:
             for _ in range(6):
                 change()
@@ -619,7 +619,7 @@ def test_sql(db, url):
 
 
 def test_the_editor_finds_columns_and_rows(db, url, monkeypatch):
-    monkeypatch.setattr("rainband.editor.samples.READ_S", 60.0)
+    monkeypatch.setattr("rainband.ui.editor.previews.samples.READ_S", 60.0)
     db.rows.insert_one({"_id": ID, "n": 1, "price": bson.Decimal128("1.10"), "at": MOMENT, "tags": ["a"]})
     script = f"CREATE TABLE t WITH (connector = 'mongodb', url = '{url}', collection = 'rows'); SELECT * FROM t"
     step = dict(Previewer(Secrets(None)).steps(PreviewOrder(script)))["t"]

@@ -17,7 +17,7 @@ from kit.mysql import (
     spout_of,
 )
 from rainband import UsageError
-from rainband.sources.mysql.log import Log
+from rainband.connectors.mysql.source.log import Log
 
 pytestmark = pytest.mark.skipif(not os.environ.get("RAINBAND_LONG"), reason="set RAINBAND_LONG=1")
 

@@ -20,10 +20,10 @@ from kit.needs import started
 from kit.pgbouncer import PgBouncer
 from kit.sinks import writing
 from rainband import LocalCluster, UsageError
-from rainband.connections import addresses
+from rainband.connectors import addresses
+from rainband.connectors.postgres import catalog, reader
 from rainband.sinks import SqlSink
 from rainband.sources import PostgresChanges, SqlSpout
-from rainband.sources.postgres import catalog, reader
 from rainband.streams import StreamBuilder, run_stream
 from rainband.tables import SqlTable
 

@@ -9,12 +9,12 @@ from kit.connectors import until
 from kit.pulsar import pulsar
 from kit.reading import keeping, kept
 from rainband import LocalCluster, UsageError
-from rainband.connections.addresses import Address, Server
-from rainband.connections.pulsar import PULSAR
+from rainband.connectors.addresses import Address, Server
+from rainband.connectors.pulsar.connection import PULSAR
+from rainband.connectors.pulsar.source.session import Session, Subscription
 from rainband.formats import Lines
 from rainband.sinks import PulsarSink
 from rainband.sources import PulsarSpout
-from rainband.sources.pulsar.session import Session, Subscription
 from rainband.streams import StreamBuilder
 from rainband.testing import complete_topology
 
@@ -26,7 +26,7 @@ def client(monkeypatch):
     client = Mock()
     client.get_topic_partitions.return_value = ["orders"]
     client._client.get_schema_info.side_effect = pulsar.TopicNotFound
-    monkeypatch.setattr("rainband.connections.pulsar.greet", Mock())
+    monkeypatch.setattr("rainband.connectors.pulsar.connection.greet", Mock())
     monkeypatch.setattr(pulsar, "Client", Mock(return_value=client))
     return client
 

@@ -14,8 +14,8 @@ from kit.failover import RoundTripProbe, without_loss
 from kit.notes import Note
 from kit.relay import Relay
 from kit.store_clusters import kafka_cluster, mongo_cluster, nats_cluster, rabbit_cluster, retry, stop_cleanly
-from rainband.connections.addresses import Address, Server
-from rainband.connections.nats import NATS, NatsConnection
+from rainband.connectors.addresses import Address, Server
+from rainband.connectors.nats.connection import NATS, NatsConnection
 from rainband.sinks import KafkaSink, MongoSink, NatsSink, RabbitSink
 from rainband.sources import KafkaSpout, MongoChanges, NatsSpout, RabbitSpout
 

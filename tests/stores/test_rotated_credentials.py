@@ -9,11 +9,11 @@ import pytest
 from servers.minio import USER, Minio
 
 from kit.needs import started
-from rainband.checkpoints.run_folder import RunFolder
-from rainband.checkpoints.storage import RemoteStateFiles
-from rainband.cluster.remote_bundles import RemoteBundles
-from rainband.cluster.savepoint_folder import SavepointFolder
 from rainband.errors import StoreError
+from rainband.nimbus.store.remote_bundles import RemoteBundles
+from rainband.runtime.checkpoints.run_folder import RunFolder
+from rainband.runtime.checkpoints.savepoint_folder import SavepointFolder
+from rainband.runtime.checkpoints.storage import RemoteStateFiles
 
 
 def test_no_call_fails_once_the_file_has_the_new_password(monkeypatch, tmp_path):

@@ -150,8 +150,8 @@ def test_a_changed_password_is_read_again(service, tmp_path):
 
 
 def test_a_silent_broker_is_noticed(service, local, monkeypatch):
-    monkeypatch.setattr("rainband.connections.stomp_transport.HEARTBEAT_S", 1)
-    monkeypatch.setattr("rainband.connections.stomp_transport.SILENCE_MAX_S", 4)
+    monkeypatch.setattr("rainband.connectors.activemq.transport.HEARTBEAT_S", 1)
+    monkeypatch.setattr("rainband.connectors.activemq.transport.SILENCE_MAX_S", 4)
     name = service.create()
     running = local.submit(keeping(service.spout(name)))
     service.send(name, numbered(0, 1))

@@ -5,7 +5,7 @@ import re
 import runpy
 from pathlib import Path
 
-from rainband.config.options import OPTIONS
+from rainband.core.config.options import OPTIONS
 
 ROOT = Path(__file__).resolve().parents[2]
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from rainband.cli.main import COMMANDS
-from rainband.config.options import OPTIONS
+from rainband.core.config.options import OPTIONS
 from rainband.errors import closest
 
 

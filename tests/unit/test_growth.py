@@ -24,13 +24,13 @@ from rainband import (
     complete_topology,
 )
 from rainband.build import compiled
-from rainband.checkpoints.identity import difference
+from rainband.connectors.files.source.listing import Entry, LocalFiles
+from rainband.connectors.files.source.moving import moved_files
+from rainband.connectors.files.source.tracking import Position, Tracker
+from rainband.runtime.compatibility.identity import difference
 from rainband.sources import Deletions, IterableSpout, PushSource
-from rainband.sources.files.finding import Entry, LocalFiles
-from rainband.sources.files.moving import moved_files
-from rainband.sources.files.tracking import Position, Tracker
 from rainband.streams import StreamBuilder, run_stream
-from rainband.worker.bolts import waiting_records
+from rainband.worker.bolts.timers import waiting_records
 from rainband.worker.tasks.turns import TURN_S
 
 UNCOMPILED = pytest.mark.skipif(compiled(), reason="compiled code cannot be traced")

@@ -13,10 +13,10 @@ import rainband
 from rainband.cli.commands.daemons import announce
 from rainband.cli.options import load_settings
 from rainband.cli.process import raise_open_file_limit
-from rainband.config.sources import read_settings
+from rainband.connectors.files.source.listing import LocalFiles
+from rainband.core.config.sources import read_settings
 from rainband.errors import InvalidConfig, UsageError
 from rainband.packaging.bundle import build_bundle, open_bundle
-from rainband.sources.files.finding import LocalFiles
 from rainband.streams import StreamBuilder
 from rainband.supervisor import processes
 from rainband.supervisor.embedded import PROXIES, EmbeddedCluster

@@ -10,17 +10,17 @@ from decimal import Decimal
 import pytest
 
 from rainband import LocalCluster, ValueRefused, drive_topology
-from rainband.fingerprints.constants import makings_of
-from rainband.fingerprints.keys import fingerprint_function
+from rainband.core.fingerprints.constants import makings_of
+from rainband.core.fingerprints.keys import fingerprint_function
 from rainband.formats import Decoder, Fields, Json, text_of
 from rainband.groupings.hashing import stable_hash
-from rainband.messaging.values import decode_rows, encode_rows
+from rainband.messaging.codec.values import decode_rows, encode_rows
 from rainband.packaging.project import project_files
 from rainband.sinks import FileSink, PrintSink
 from rainband.sinks.keys import key_json, key_text, normalize_key
 from rainband.sources import IterableSpout
+from rainband.state.copying.input_copies import copy_input
 from rainband.state.disk import stored
-from rainband.state.input_copies import copy_input
 from rainband.streams import StreamBuilder
 
 pytestmark = pytest.mark.skipif(sys.version_info < (3, 15), reason="it needs Python 3.15")

@@ -5,7 +5,7 @@ import pytest
 from kit.volumes import mount
 from rainband.errors import NotAllowed
 from rainband.messaging.keys import Keys, cluster_keys
-from rainband.nimbus.storage import read_credentials
+from rainband.nimbus.store.opening import read_credentials
 from rainband.topology.secrets import Secrets
 
 

@@ -12,7 +12,7 @@ import click
 from rainband.cli import options
 from rainband.cli.text.output import parse_duration, print_json, print_text
 from rainband.cli.text.phrases import user_components
-from rainband.clock import Clock, SystemClock
+from rainband.core.clock import Clock, SystemClock
 from rainband.errors import NotReached, Refused, UsageError, did_you_mean
 
 if TYPE_CHECKING:

@@ -19,9 +19,9 @@ def config_command(key: str | None, config_file: str | None, settings: tuple[str
 
     In order of precedence, a setting comes from -c KEY=VALUE, its RAINBAND_ variable, --config FILE, or the program.
     """
-    from rainband.config.masking import masked
-    from rainband.config.options import OPTIONS
-    from rainband.config.settings import Config
+    from rainband.core.config.masking import masked
+    from rainband.core.config.options import OPTIONS
+    from rainband.core.config.settings import Config
 
     if key is not None and key not in OPTIONS:
         raise UsageError(f"there is no setting {key!r}", did_you_mean(key, OPTIONS) or "See: rainband config")

@@ -16,9 +16,9 @@ from rainband.cli.exported_letters import discard_exported
 from rainband.cli.text.failures import labelled
 from rainband.cli.text.output import one_line, print_json, print_note, print_result, print_text
 from rainband.errors import NeedsConsent, UsageError
-from rainband.metrics.bad_rows import lateness_setting
-from rainband.metrics.next_step import choose_next_step, needs_repair
-from rainband.metrics.retry_advice import FOR_BAD_RECORDS
+from rainband.runtime.health.bad_rows import lateness_setting
+from rainband.runtime.health.next_step import choose_next_step, needs_repair
+from rainband.runtime.health.retry_advice import FOR_BAD_RECORDS
 
 if TYPE_CHECKING:
     from rainband.client.client import Client

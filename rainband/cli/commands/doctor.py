@@ -18,7 +18,7 @@ import click
 from rainband.build import HOW_TO_COMPILE, VERSION, compiled, compiled_files
 from rainband.cli import options
 from rainband.cli.text.output import print_result
-from rainband.config.settings import Config
+from rainband.core.config.settings import Config
 from rainband.errors import NotAllowed, RainbandError, Refused
 
 if TYPE_CHECKING:
@@ -75,7 +75,7 @@ def check_packages(config: Config) -> Iterator[Finding]:
 
 def check_libzmq() -> Iterator[Finding]:
     """Check the C library behind pyzmq, which has its own version."""
-    from rainband.messaging.sockets import libzmq
+    from rainband.messaging.zeromq.sockets import libzmq
 
     try:
         yield Finding("package", "ok", f"libzmq {libzmq()}")
@@ -85,7 +85,7 @@ def check_libzmq() -> Iterator[Finding]:
 
 def check_disk(config: Config) -> Iterator[Finding]:
     """Check that the state directory, or the one in which it will be created, is writable and has enough space."""
-    from rainband.config.sources import expand_home
+    from rainband.core.config.sources import expand_home
 
     state = expand_home(config["state.dir"])
     place = next(path for path in (state, *state.parents) if path.exists())
@@ -102,7 +102,7 @@ def check_disk(config: Config) -> Iterator[Finding]:
 
 def check_hosts(config: Config) -> Iterator[Finding]:
     """Check that the names on which the daemons listen do not resolve to loopback."""
-    from rainband.messaging.sockets import find_loopback_problem
+    from rainband.messaging.zeromq.sockets import find_loopback_problem
 
     for setting in ("nimbus.host", "supervisor.host"):
         if problem := find_loopback_problem(setting, config[setting]):
@@ -157,8 +157,8 @@ def check_nimbus(config: Config) -> Iterator[Finding]:
 
 def check_copy_ports(config: Config, cluster_id: str, supervisors: Sequence[SupervisorSummary]) -> Iterator[Finding]:
     """Check that this machine reaches the port on which each supervisor takes copies of state files."""
-    from rainband.messaging.copy_client import CopyClient
     from rainband.messaging.keys import Keys, key_file
+    from rainband.messaging.rpc.copy_client import CopyClient
     from rainband.records.copies import Addressee, CheckCopyPort, Partner
 
     keys = Keys.load(key_file(config["keys.dir"]))
@@ -183,8 +183,8 @@ def check_zookeeper(config: Config) -> Iterator[Finding]:
     """If Nimbus keeps its state in ZooKeeper, check that we can connect, and that others cannot read that state."""
     if "://" not in config["nimbus.state"]:
         return
-    from rainband.cluster.zookeeper_check import check
-    from rainband.nimbus.storage import CredentialsNotMade, credentials, tls
+    from rainband.nimbus.store.opening import CredentialsNotMade, credentials, tls
+    from rainband.nimbus.store.zookeeper.check import check
 
     try:
         session_s = config["nimbus.zookeeper.session.secs"]

@@ -18,7 +18,7 @@ from rainband.cli.text.output import print_json, print_note, print_text
 from rainband.errors import ClusterUnavailable
 
 if TYPE_CHECKING:
-    from rainband.config.settings import Config
+    from rainband.core.config.settings import Config
 
 ANSWER_S = 1.0
 NO_NIMBUS = (
@@ -56,7 +56,7 @@ def edit_command(
     Prints a URL with a token that is valid until Ctrl-C. If no cluster is running, it starts one as `rainband up` does,
     and Ctrl-C stops that too.
     """
-    import rainband.editor  # noqa: F401  # before a cluster starts: it may lack libraries
+    import rainband.ui.editor  # noqa: F401  # before a cluster starts: it may lack libraries
     from rainband.cli.recall import Here, recall, remembered
     from rainband.ui.access import Role
     from rainband.ui.server import PageServer

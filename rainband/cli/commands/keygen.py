@@ -34,7 +34,7 @@ def keygen_command(directory: Path, replaces: Path | None, as_json: bool) -> Non
     path = directory / KEY_FILE
     Keys.generate().save(path)
     if old is not None and not old.is_local:  # no credentials are derived from a local key
-        from rainband.nimbus.storage import AUTH_FILE, derived_credentials, write_credentials
+        from rainband.nimbus.store.opening import AUTH_FILE, derived_credentials, write_credentials
 
         write_credentials(directory / AUTH_FILE, derived_credentials(old))
         print_note(f"if Nimbus uses ZooKeeper and has no nimbus.zookeeper.auth.file, set it to {directory / AUTH_FILE}")

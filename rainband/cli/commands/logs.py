@@ -12,8 +12,8 @@ import click
 from rainband.cli import options
 from rainband.cli.text.output import print_note, print_result
 from rainband.errors import ClusterUnavailable, NotAllowed, TopologyNotFound, UsageError
-from rainband.host.directories import runs_before, submission_order
-from rainband.supervisor.log_copier import Position, all_lines, next_lines
+from rainband.runtime.host.directories import runs_before, submission_order
+from rainband.supervisor.logs.copier import Position, all_lines, next_lines
 
 if TYPE_CHECKING:
     from rainband.cli.cluster_logs import ClusterLogs
@@ -107,7 +107,7 @@ def logs_command(
     """
     from rainband.cli.cluster_logs import ClusterLogs, describe_runs
     from rainband.cli.recall import recall
-    from rainband.config.sources import expand_home
+    from rainband.core.config.sources import expand_home
 
     if state and (seeds or component):
         raise UsageError("--state reads local files, but --nimbus and --component read through Nimbus", "Omit --state")

@@ -35,7 +35,7 @@ def probe_command(name: str, client: Client, timeout_s: float | None, as_json: b
 
 
 def lines(found: Probe) -> Iterator[str]:
-    from rainband.metrics.diagnosis import milliseconds
+    from rainband.runtime.health.diagnosis import milliseconds
 
     names = [" -> ".join(path.components) for path in found.paths]
     width = max(map(len, names))

@@ -10,7 +10,7 @@ import click
 
 from rainband.cli import options
 from rainband.cli.text.output import format_table, print_json, print_result, print_text
-from rainband.clock import SystemClock
+from rainband.core.clock import SystemClock
 
 if TYPE_CHECKING:
     from rainband.client.client import Client

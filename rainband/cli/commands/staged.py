@@ -10,11 +10,11 @@ import click
 
 from rainband.cli import options
 from rainband.cli.text.output import format_table, print_json, print_note, print_text
-from rainband.config.text import decode_text
+from rainband.core.config.text import decode_text
 from rainband.errors import UsageError
 
 if TYPE_CHECKING:
-    from rainband.sinks.lake.sinks import LakeSink
+    from rainband.connectors.lake.sink.sinks import LakeSink
 
 
 @click.command("staged")

@@ -13,7 +13,7 @@ from rainband.cli.text.output import one_line, print_json, print_note, print_tex
 
 if TYPE_CHECKING:
     from rainband.client.client import Client
-    from rainband.client.tap import Tap
+    from rainband.client.monitoring.tap import Tap
     from rainband.records.questions import TappedTuple
 
 

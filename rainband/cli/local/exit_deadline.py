@@ -12,7 +12,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING
 
 from rainband.cli.text.output import print_error
-from rainband.clock import SystemClock
+from rainband.core.clock import SystemClock
 from rainband.errors import NotReached
 
 if TYPE_CHECKING:

@@ -14,7 +14,7 @@ from typing import Any
 from rainband.cli.local.exit_deadline import ExitDeadline
 from rainband.cli.local.signal_listener import SignalListener
 from rainband.cli.signals import stopped_by_signals
-from rainband.client.notebook import is_in_kernel
+from rainband.client.monitoring.notebook import is_in_kernel
 from rainband.local.callers_alarm import passing_on_alarm
 from rainband.local.cluster import LocalCluster
 from rainband.local.drivers import CallerDriver, ThreadDriver

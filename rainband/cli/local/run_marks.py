@@ -34,7 +34,7 @@ def mark_run(topology: Topology, options: LocalOptions) -> Topology:
 
 def list_differences(last: Plan, plan: Plan) -> Iterator[str]:
     """Yield how a run differs from the `last` one. If that has stored no marks, only its sources are known."""
-    from rainband.checkpoints.identity import difference
+    from rainband.runtime.compatibility.identity import difference
 
     for name, old in last.components.items():
         if name in plan.components and (change := difference(old, plan.components[name])):
@@ -45,8 +45,8 @@ def list_differences(last: Plan, plan: Plan) -> Iterator[str]:
 
 
 def _describe_source(topology: Topology, name: str) -> str:
-    from rainband.streams.writing import destination_of
-    from rainband.topology.source_traits import describe_source
+    from rainband.streams.running.writing import destination_of
+    from rainband.topology.traits.source_traits import describe_source
 
     spout: Any = topology.components[name]
     reads = sorted((entry, list(values)) for entry, values in topology.plan.components[name].reads.items())
@@ -54,7 +54,7 @@ def _describe_source(topology: Topology, name: str) -> str:
 
 
 def _describe_sink(sink: Any) -> str:
-    from rainband.streams.writing import destination_of
+    from rainband.streams.running.writing import destination_of
 
     is_of_many_tables = getattr(sink, "_is_sql", False) and hasattr(sink, "sinks")  # a script that writes transactions
     return ascii(sorted(map(destination_of, sink.sinks.values() if is_of_many_tables else [sink])))

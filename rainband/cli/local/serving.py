@@ -9,7 +9,7 @@ from rainband.cli import options
 from rainband.cli.local.local_options import LocalOptions
 from rainband.cli.text.output import print_note
 from rainband.cli.text.served import describe_functions, list_urls
-from rainband.config.settings import Config
+from rainband.core.config.settings import Config
 from rainband.drpc.client import Server
 from rainband.drpc.embedded import SERVERS, take_named_address, take_usual_address
 from rainband.topology.plan import Plan

@@ -17,8 +17,8 @@ from types import FrameType, TracebackType
 from typing import Any
 
 from rainband.cli.signals import find_stop_signals
-from rainband.clock import SystemClock
-from rainband.host.signals import handle_signals
+from rainband.core.clock import SystemClock
+from rainband.runtime.host.signals import handle_signals
 
 END = 0  # no signal has this number
 REPEAT_S = 0.05  # `timeout` sends its signal twice, which must not count as a second Ctrl-C

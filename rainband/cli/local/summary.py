@@ -74,7 +74,7 @@ def _describe_errors(
     statistics: Statistics, errors: tuple[ErrorRecord, ...], first_errors: FirstErrors, verbose: bool
 ) -> Iterator[str]:
     """Yield the errors that were repeated or not shown during the run, or with `verbose`, all with their tracebacks."""
-    from rainband.metrics.causes import cause_in
+    from rainband.runtime.health.error_causes import cause_in
 
     for error, count in group_errors(errors, statistics):
         is_shown = first_errors.tasks_that_noticed(error) or first_errors.by_component.get(error.component) == error
@@ -89,9 +89,9 @@ def describe_dead_letters(
     groups: Sequence[LetterGroup], errors: Sequence[ErrorRecord], statistics: Statistics
 ) -> Iterator[str]:
     """Yield a reason for each group that no printed error explains, because the dead letters end with the run."""
-    from rainband.metrics.causes import pattern_of
-    from rainband.metrics.proofs import rows
-    from rainband.topology.whole_rows import WHOLE_ROW
+    from rainband.runtime.health.checks import rows
+    from rainband.runtime.health.error_causes import pattern_of
+    from rainband.topology.rows.whole_rows import WHOLE_ROW
 
     texts = [error.error.removeprefix("dead-lettered a row: ") for error, _ in group_errors(errors, statistics)]
     printed = set(map(pattern_of, texts))

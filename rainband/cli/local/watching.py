@@ -13,7 +13,7 @@ from rainband.cli.local.progress import has_end, status_line, with_bar
 from rainband.cli.local.stopped_line import StoppedLine
 from rainband.cli.text.failures import FirstErrors
 from rainband.cli.text.output import print_note
-from rainband.clock import Clock
+from rainband.core.clock import Clock
 
 if TYPE_CHECKING:
     from rainband.local.cluster import LocalRunning
@@ -81,7 +81,7 @@ def watch(
 
 def never_ran(statistics: Statistics, processes: bool) -> bool:
     """Whether a worker cannot start. In this process only `open` and `prepare` can stop it, elsewhere also a kill."""
-    from rainband.metrics.health import crash_loop
+    from rainband.runtime.health.verdict import crash_loop
 
     if processes:
         return crash_loop(statistics) != ""

@@ -19,7 +19,7 @@ from rainband.cli.options import split_target
 from rainband.cli.requirements import ListedRequirements
 from rainband.client.client import Client
 from rainband.errors import TopologyNotFound, UsageError
-from rainband.packaging.located import locate
+from rainband.packaging.module_paths import locate
 from rainband.packaging.packages import list_package_files
 from rainband.packaging.project import project_files
 from rainband.packaging.requirements import constraints_in, folder_in

@@ -10,15 +10,15 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from rainband.cli.text.output import one_line
-from rainband.metrics.bad_rows import lateness_advice
-from rainband.metrics.causes import by_cause, cause_in
-from rainband.metrics.diagnosis import describe_held_rows
-from rainband.metrics.open_results import describe_open_results
-from rainband.metrics.proofs import rows
-from rainband.metrics.retry_advice import after_error, choose_check, for_dead_letters
-from rainband.metrics.row_safety import describe_waiting
 from rainband.records.heartbeats import CLEANUP_CUT_OFF
 from rainband.records.spares import NO_SPARE
+from rainband.runtime.health.bad_rows import lateness_advice
+from rainband.runtime.health.checks import rows
+from rainband.runtime.health.diagnosis import describe_held_rows
+from rainband.runtime.health.error_causes import by_cause, cause_in
+from rainband.runtime.health.open_results import describe_open_results
+from rainband.runtime.health.retry_advice import after_error, choose_check, for_dead_letters
+from rainband.runtime.health.row_safety import describe_waiting
 
 if TYPE_CHECKING:
     from rainband.client.running import Running

@@ -12,11 +12,11 @@ from rich.cells import cell_len
 from rainband.cli.text.failures import held_rows, labelled, late_rows, slow_states
 from rainband.cli.text.output import lay_out_table, one_line
 from rainband.cli.text.timeline import describe_event, fold_old_errors
-from rainband.durations import describe_duration
-from rainband.metrics.diagnosis import percent, sentence
+from rainband.core.durations import describe_duration
 from rainband.records.health import Finding, see, text_of
 from rainband.records.heartbeats import EventClock
 from rainband.records.statistics import Cause
+from rainband.runtime.health.diagnosis import percent, sentence
 
 if TYPE_CHECKING:
     from rainband.records.events import Event

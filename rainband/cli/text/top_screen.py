@@ -11,8 +11,8 @@ from rich.text import Text
 
 from rainband.cli.text.monitor_text import has_earlier_totals, in_order, latency, name_counts, number
 from rainband.cli.text.output import escape_controls, one_line
-from rainband.durations import describe_duration
-from rainband.metrics.diagnosis import percent
+from rainband.core.durations import describe_duration
+from rainband.runtime.health.diagnosis import percent
 
 if TYPE_CHECKING:
     from rainband.records.statistics import Statistics

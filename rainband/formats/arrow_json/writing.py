@@ -10,8 +10,8 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from rainband.formats.json_writing import encode_objects, json_column, json_lines
-from rainband.topology.table_rows import TableRows, list_values
+from rainband.formats.json.writing import encode_objects, json_column, json_lines
+from rainband.topology.rows.table_rows import TableRows, list_values
 
 try:
     from rainband.formats.arrow_json.writer import write_lines

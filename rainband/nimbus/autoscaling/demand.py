@@ -10,8 +10,8 @@ from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from rainband.metrics.diagnosis import FULL_CPU, HELD_BACK, LAG_S
 from rainband.records.statistics import Statistics, TaskStatistics
+from rainband.runtime.health.diagnosis import FULL_CPU, HELD_BACK, LAG_S
 from rainband.topology.plan import Plan
 
 CATCH_UP_S = 300.0  # a backlog counts as if it arrived within this time

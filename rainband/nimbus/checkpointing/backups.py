@@ -1,4 +1,6 @@
-"""The part of Nimbus in backups and scheduled savepoints. Clients take and store both (`client/backups.py`). Pure."""
+"""The part of Nimbus in backups and scheduled savepoints. Clients take and store both (`client/backups/archive.py`).
+Pure.
+"""
 
 from __future__ import annotations
 
@@ -6,10 +8,8 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
-from rainband.config.settings import Config
+from rainband.core.config.settings import Config
 from rainband.errors import SavepointOutdated, TopologyNotFound
-from rainband.metrics.diagnosis import sentence
-from rainband.metrics.proofs import degraded
 from rainband.nimbus.deploys.early_copies import EarlyCopies
 from rainband.nimbus.deploys.lifecycle import Phase
 from rainband.nimbus.entries import TopologyEntry
@@ -19,6 +19,8 @@ from rainband.records.deploys import CopyEarly
 from rainband.records.health import Finding
 from rainband.records.placement import TopologyStatus
 from rainband.records.requests import Activate, Deactivate, Done, Rebalance, Request, Response, TakeSavepoint
+from rainband.runtime.health.checks import degraded
+from rainband.runtime.health.diagnosis import sentence
 
 GRACE_S = 60.0
 

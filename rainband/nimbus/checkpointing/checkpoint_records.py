@@ -16,7 +16,7 @@ from collections.abc import Callable, Mapping
 import msgspec
 from msgspec.structs import replace
 
-from rainband.cluster.store import Put, Store
+from rainband.nimbus.store.interface import Put, Store
 from rainband.records.checkpoints import Checkpoint
 
 COMPACT_FORMAT = 2

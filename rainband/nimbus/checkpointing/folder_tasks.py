@@ -7,11 +7,11 @@ import threading
 from collections.abc import Callable
 from typing import NamedTuple
 
-from rainband.checkpoints.run_folder import KILLED_MARK, RunFolder
-from rainband.checkpoints.storage import RemoteStateFiles
 from rainband.errors import RainbandError
 from rainband.errors.passwords import without_passwords
 from rainband.nimbus.checkpointing.kept_folders import FolderAction, FolderTask
+from rainband.runtime.checkpoints.run_folder import KILLED_MARK, RunFolder
+from rainband.runtime.checkpoints.storage import RemoteStateFiles
 
 RESULTS_MAX = 2  # so that a fetch holds only a few files in memory
 

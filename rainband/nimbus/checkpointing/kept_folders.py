@@ -18,10 +18,10 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from rainband.cluster.store import Change, Delete, Put
 from rainband.errors import Refused
 from rainband.nimbus.deploys import killed
 from rainband.nimbus.deploys.versions import kept_version
+from rainband.nimbus.store.interface import Change, Delete, Put
 from rainband.nimbus.topologies import KnownTopologies
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.deploys import FetchState, KeptVersion

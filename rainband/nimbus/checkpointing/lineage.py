@@ -16,16 +16,16 @@ from collections.abc import Mapping
 import msgspec
 from msgspec.structs import replace
 
-from rainband.checkpoints.going_back import how_to_mend, incomplete_steps, suspect_sinks, why_suspect
-from rainband.checkpoints.mapping import StateMapping
-from rainband.cluster.store import Put
-from rainband.metrics.diagnosis import sentence
-from rainband.metrics.proofs import degraded
 from rainband.nimbus.entries import TopologyEntry, TopologyRow
+from rainband.nimbus.store.interface import Put
 from rainband.records.checkpoints import EVERYTHING, Checkpoint
 from rainband.records.health import Finding
 from rainband.records.lineage import Lineage, lineage_id, lineage_or_implied
 from rainband.records.requests import Restore, Submit
+from rainband.runtime.compatibility.mapping import StateMapping
+from rainband.runtime.compatibility.rewinds import how_to_mend, incomplete_steps, suspect_sinks, why_suspect
+from rainband.runtime.health.checks import degraded
+from rainband.runtime.health.diagnosis import sentence
 from rainband.topology.plan import Plan
 
 USED_KEY = "used_savepoints"

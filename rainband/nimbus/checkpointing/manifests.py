@@ -21,9 +21,7 @@ from dataclasses import dataclass
 from math import inf
 from typing import NamedTuple
 
-from rainband.durations import double_delay
-from rainband.metrics.diagnosis import sentence
-from rainband.metrics.proofs import degraded
+from rainband.core.durations import double_delay
 from rainband.nimbus.checkpointing import lineage
 from rainband.nimbus.entries import TopologyEntry
 from rainband.nimbus.placement import assignments
@@ -33,6 +31,8 @@ from rainband.records.health import Finding
 from rainband.records.heartbeats import ErrorRecord
 from rainband.records.manifests import Manifest
 from rainband.records.placement import TopologyStatus
+from rainband.runtime.health.checks import degraded
+from rainband.runtime.health.diagnosis import sentence
 from rainband.topology.plan import Plan
 
 WRITE_S = 10.0  # how long sinks wait for a manifest

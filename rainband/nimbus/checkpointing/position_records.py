@@ -13,15 +13,15 @@ from contextlib import suppress
 
 import msgspec
 
-from rainband.cluster.store import VALUE_BYTES_MAX, Put, Store
 from rainband.errors import StoreError
-from rainband.messaging.positions import TOO_LARGE_CURE
-from rainband.metrics.diagnosis import sentence
-from rainband.metrics.proofs import degraded
+from rainband.messaging.codec.positions import TOO_LARGE_CURE
 from rainband.nimbus.entries import TopologyEntry
+from rainband.nimbus.store.interface import VALUE_BYTES_MAX, Put, Store
 from rainband.nimbus.topologies import KnownTopology
 from rainband.records.health import Finding
 from rainband.records.heartbeats import WorkerHeartbeat
+from rainband.runtime.health.checks import degraded
+from rainband.runtime.health.diagnosis import sentence
 
 SAVE_S = 3.0
 SAVE_MAX_S = 60.0

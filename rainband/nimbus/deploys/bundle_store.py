@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Set
 
-from rainband.checkpoints.assignments import selected
-from rainband.cluster.blobs import Blobs, check_range, read_bundle
 from rainband.nimbus.entries import TopologyEntry
+from rainband.nimbus.store.blobs import Blobs, check_range, read_bundle
 from rainband.records.checkpoints import Selection
 from rainband.records.requests import Done, Download, Piece, Upload
+from rainband.runtime.checkpoints.key_group_assignments import selected
 
 CLEAN_S = 60.0
 SEND_TURN_S = 10.0

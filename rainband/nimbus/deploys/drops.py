@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from rainband.cluster.store import Put
+from rainband.nimbus.store.interface import Put
 
 PREFIX = "drops/"
 

@@ -16,7 +16,6 @@ from collections.abc import Callable, Iterable
 from msgspec.structs import replace
 
 from rainband.errors import Refused
-from rainband.host.directories import name_of_run
 from rainband.nimbus.checkpointing.coordinator import CheckpointCoordinator
 from rainband.nimbus.checkpointing.kept_folders import KeptFolders
 from rainband.nimbus.deploys.bundle_store import BundleStore
@@ -24,6 +23,7 @@ from rainband.nimbus.deploys.kills import Kills
 from rainband.nimbus.topologies import KnownTopologies, KnownTopology
 from rainband.records.deploys import ForgetVersions, Forgotten, KeptVersion
 from rainband.records.requests import Response
+from rainband.runtime.host.directories import name_of_run
 
 
 class Forgetting:

@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from rainband.messaging.silence import UNREACHED_S
-from rainband.messaging.sockets import is_loopback
-from rainband.metrics.proofs import degraded, failing
+from rainband.messaging.links.silence import UNREACHED_S
+from rainband.messaging.zeromq.sockets import is_loopback
 from rainband.nimbus.hosts.registry import SupervisorRegistry
 from rainband.nimbus.topologies import KnownTopology
 from rainband.records.health import Finding
+from rainband.runtime.health.checks import degraded, failing
 
 FINDINGS_MAX = 5
 CURE = "Check the network and the firewalls between the two hosts. To do without one of them: rainband drain HOST"

@@ -12,12 +12,12 @@ from collections.abc import Mapping
 
 import msgspec
 
-from rainband.cluster.store import Put
-from rainband.host.directories import name_of_run
 from rainband.nimbus.hosts.partners import has_room
+from rainband.nimbus.store.interface import Put
 from rainband.nimbus.topologies import KnownTopologies
 from rainband.records.copies import OverflowFolder, OverflowMove, Partner
 from rainband.records.heartbeats import SupervisorHeartbeat
+from rainband.runtime.host.directories import name_of_run
 
 KEY = "overflow_hosts"
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from rainband.metrics.proofs import degraded
 from rainband.nimbus.hosts.partners import is_candidate, list_offers
 from rainband.nimbus.topologies import KnownTopologies, KnownTopology
 from rainband.records.checkpoints import CheckpointPart
 from rainband.records.health import Finding, Verdict
 from rainband.records.heartbeats import SupervisorHeartbeat
+from rainband.runtime.health.checks import degraded
 
 CATCH_UP_S = 5.0  # a large checkpoint may miss its second, which is no news
 

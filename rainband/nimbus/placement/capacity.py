@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Set
 from dataclasses import dataclass, replace
 
-from rainband.config.resources import REQUIRED, Amounts, total, without
+from rainband.core.config.resources import REQUIRED, Amounts, total, without
 from rainband.errors import Refused
 from rainband.nimbus.deploys.lifecycle import Phase
 from rainband.nimbus.entries import TopologyEntry

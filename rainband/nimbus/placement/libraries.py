@@ -9,13 +9,13 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping, Set
 
-from rainband.metrics.diagnosis import listed
 from rainband.nimbus.entries import TopologyEntry
 from rainband.nimbus.hosts.registry import SupervisorRegistry
 from rainband.nimbus.placement.scheduler import choose_slots
 from rainband.records.health import OTHER_LIBRARIES, Finding, Verdict
 from rainband.records.heartbeats import SupervisorHeartbeat
 from rainband.records.placement import Executor, Slot
+from rainband.runtime.health.diagnosis import listed
 from rainband.topology.plan import Plan
 
 

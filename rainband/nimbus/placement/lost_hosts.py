@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Sequence, Set
 from typing import NamedTuple
 
-from rainband.messaging.sockets import is_loopback
+from rainband.messaging.zeromq.sockets import is_loopback
 from rainband.nimbus.entries import TopologyEntry
 from rainband.nimbus.hosts.registry import SupervisorRegistry
 from rainband.records.checkpoints import Checkpoint, CheckpointPart

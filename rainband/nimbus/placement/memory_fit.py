@@ -15,14 +15,14 @@ from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from rainband.config.resources import MEMORY
-from rainband.metrics.memory import MB, WARNING_SHARE
+from rainband.core.config.resources import MEMORY
 from rainband.nimbus.deploys.admission import SYSTEM
 from rainband.nimbus.entries import TopologyEntry
 from rainband.nimbus.reporting.event_log import count_of
 from rainband.nimbus.topologies import KnownTopologies, KnownTopology
 from rainband.records.heartbeats import LoadedMemory, SupervisorHeartbeat, WorkerHeartbeat
 from rainband.records.placement import Executor, Slot
+from rainband.runtime.health.memory import MB, WARNING_SHARE
 from rainband.topology.plan import Plan
 
 

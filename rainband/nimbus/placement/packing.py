@@ -12,7 +12,7 @@ from functools import lru_cache
 from itertools import accumulate
 from typing import TypeVar
 
-from rainband.config.resources import DIGITS, Amounts, amount_text, amounts_text, covers, total, without
+from rainband.core.config.resources import DIGITS, Amounts, amount_text, amounts_text, covers, total, without
 from rainband.errors import did_you_mean
 from rainband.records.placement import Executor, Slot
 

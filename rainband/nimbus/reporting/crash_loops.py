@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Container
 
-from rainband.metrics.trends import LATELY_S
+from rainband.runtime.health.trends import LATELY_S
 
 IN_A_ROW_S = 2 * LATELY_S  # a supervisor waits up to a minute before a restart
 DEATHS_MAX = 1000

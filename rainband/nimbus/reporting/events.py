@@ -7,9 +7,9 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
-from rainband.cluster.event_store import KEPT_S, EventStore
 from rainband.nimbus.entries import TopologyEntry
 from rainband.nimbus.reporting.timeline import Timeline
+from rainband.nimbus.store.event_store import KEPT_S, EventStore
 from rainband.records.events import Events, GetEvents
 from rainband.records.statistics import Errors
 

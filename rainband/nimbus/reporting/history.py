@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from rainband.cluster.history_store import HistoryStore
-from rainband.metrics.history import between, totals
+from rainband.nimbus.store.history_points import between, totals
+from rainband.nimbus.store.history_store import HistoryStore
 from rainband.records.heartbeats import ErrorRecord
 from rainband.records.history import History, HistoryPoint, SavedTotals
 from rainband.records.requests import GetErrors, GetHistory, GetStatistics, ListTopologies, Request, Response

@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from rainband.host.directories import newest_run, runs_before
 from rainband.records.logs import LINES_MAX, FoundLogs, LogQuery, Logs
+from rainband.runtime.host.directories import newest_run, runs_before
 
 KEPT_S = 10.0
 QUERIES_MAX = 32

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from rainband.metrics.retry_advice import OUTAGE_ADVICE
 from rainband.nimbus.entries import Outage
 from rainband.nimbus.topologies import KnownTopologies, KnownTopology
 from rainband.nimbus.workers.reports import NewestHeartbeat
 from rainband.records.heartbeats import TaskCount, WorkerHeartbeat
+from rainband.runtime.health.retry_advice import OUTAGE_ADVICE
 
 RESTART_S = 10.0  # that a new worker gets to run into an outage again
 RAISING = "next_tuple keeps raising exceptions"

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from rainband.metrics.histogram import added
-from rainband.metrics.summary import (
+from rainband.core.metrics.histogram import added
+from rainband.core.metrics.summary import (
     component_statistics,
     edge_statistics,
     function_statistics,

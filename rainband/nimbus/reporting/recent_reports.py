@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from rainband.metrics.sums import minus
-from rainband.metrics.trends import WorkerTrends
+from rainband.nimbus.reporting.report_sums import minus
 from rainband.records.heartbeats import EdgeCount, TaskCount, WorkerHeartbeat
+from rainband.runtime.health.trends import WorkerTrends
 
 MARK_S = 5.0
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable
 
-from rainband.metrics.sums import lasting, minus, plus
+from rainband.nimbus.reporting.report_sums import lasting, minus, plus
 from rainband.records.heartbeats import EdgeCount, StreamCount, TaskCount, WorkerHeartbeat
 from rainband.records.history import SavedTotals
 

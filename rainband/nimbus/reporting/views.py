@@ -8,7 +8,7 @@ from collections.abc import Collection, Mapping
 from msgspec.structs import replace
 
 from rainband.build import VERSION
-from rainband.config.resources import total
+from rainband.core.config.resources import total
 from rainband.errors import RainbandError, Refused, TopologyExists, TopologyNotFound, TopologyUnreadable, did_you_mean
 from rainband.errors.passwords import without_passwords
 from rainband.nimbus.deploys.lifecycle import Phase

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from rainband.config.settings import Config
+from rainband.core.config.settings import Config
 from rainband.nimbus.entries import TopologyEntry
 from rainband.nimbus.workers.questions import WorkerQuestions
 from rainband.records.placement import TopologyStatus
 from rainband.records.probes import Probe
-from rainband.topology.probing import ProbeRun
+from rainband.runtime.health.probes import ProbeRun
 
 INTERVAL = "topology.probe.interval.secs"
 ASK_S = 0.5

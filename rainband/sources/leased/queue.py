@@ -6,9 +6,9 @@ from collections.abc import Collection, Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, NamedTuple
 
-from rainband.durations import Seconds
+from rainband.core.durations import Seconds
 from rainband.sources.contract import SourceContext
-from rainband.topology.divisions import QUEUE
+from rainband.topology.traits.divisions import QUEUE
 
 NO_METADATA: Mapping[str, object] = MappingProxyType({})
 

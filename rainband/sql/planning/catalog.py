@@ -10,7 +10,7 @@ from rainband.sql.plan import Static, Table
 from rainband.sql.planning.binder import Binder
 from rainband.sql.planning.clauses import QUERIES
 from rainband.sql.planning.expansion import window_of
-from rainband.sql.planning.lookups import read_whole
+from rainband.sql.planning.joins.lookups import read_whole
 from rainband.sql.planning.volatility import has_now
 from rainband.sql.syntax import Node, text
 

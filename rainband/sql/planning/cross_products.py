@@ -10,8 +10,8 @@ from rainband.sql.plan import VIEW
 from rainband.sql.planning.aliases import unescaped
 from rainband.sql.planning.catalog import Catalog
 from rainband.sql.planning.clauses import Item
-from rainband.sql.planning.joins import ONLY_LEFT
-from rainband.sql.planning.subqueries import has_one_row_at_most
+from rainband.sql.planning.joins.stream_joins import ONLY_LEFT
+from rainband.sql.planning.subqueries.unnesting import has_one_row_at_most
 from rainband.sql.syntax import Node, columns_in, text
 
 CROSS_PRODUCT = "cross-product"

@@ -12,9 +12,9 @@ from pathlib import PurePath
 from sqlglot import exp
 
 from rainband.sql.plan import Table, table_name
+from rainband.sql.planning.aggregation.windows import BOUNDS, FORMS, Window, lengths_of
 from rainband.sql.planning.binder import Binder, aggregates_in, windows_in
-from rainband.sql.planning.size import SizeLimit, weight_of, weight_of_aliases
-from rainband.sql.planning.windows import BOUNDS, FORMS, Window, lengths_of
+from rainband.sql.planning.size_limit import SizeLimit, weight_of, weight_of_aliases
 from rainband.sql.syntax import (
     WINDOW_FORMS,
     Node,

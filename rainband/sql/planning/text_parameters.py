@@ -19,7 +19,7 @@ from sqlglot import exp
 from rainband.sql.database import Connection
 from rainband.sql.parameters import COUNTING_CLAUSES, TEXT_PARAMETER
 from rainband.sql.plan import Columns
-from rainband.sql.planning.text_numbers import COMPARISONS
+from rainband.sql.planning.inference.text_numbers import COMPARISONS
 from rainband.sql.syntax import Node, QueryRefused, at, cast, function_name, literal, text, unwrapped
 
 MARK = re.compile(rb" /\* \$(\d+) \*/")

@@ -6,7 +6,7 @@ A call of DuckDB costs milliseconds however few rows it gets, so the work is div
 state, by bucket. `Run` has none, and makes one call for all buckets that were released together.
 
 **The weight of a row** is one integer column, `__weight`, which has three meanings. They are stored in checkpoints, so
-they never change. `plan.py` has the constants, and `latest.py` names the tests for the last two.
+they never change. `plan.py` has the constants, and `operators/keyed_tables.py` names the tests for the last two.
 
 1. A *count with a sign*, wherever results change. 1 adds the row, -1 takes it back, and the weights of equal rows add
    up. A join multiplies them. A deletion has all values of the row that it takes back.
@@ -28,8 +28,8 @@ out its long note.
     KeepJoined has         (ann, north)                 +1, on its other side
     and emits              (7, 5, north)                -1 * +1
                            (7, 9, north)                +1 * +1
-    the sink gets          (7, 9, north)                as one upsert of its key (`planning/writing.py`)
+    the sink gets          (7, 9, north)                as one upsert of its key (`sql/planning/changelogs.py`)
 
 The two sides of a join do not arrive together, so it may emit a row and take it back a moment later. If an expression
-fails for such a row, `failures.py` waits to see whether the row is final.
+fails for such a row, `operators/failures.py` waits to see whether the row is final.
 """

@@ -19,7 +19,7 @@ import pyarrow as pa
 from rainband import EventTime
 from rainband.formats import Fields, named_values, text_of
 from rainband.formats.intervals import Interval, parse_interval
-from rainband.formats.nested_keys import NestedKeys
+from rainband.formats.json.nested_keys import NestedKeys
 from rainband.formats.plain import EPOCH, NanoTime
 from rainband.formats.script_types import END_OF_DAY, in_utc, parse_iso_time, split_nanoseconds
 from rainband.sql.database import QUERY_ERROR, connect

@@ -13,11 +13,11 @@ from typing import Any, Final
 from mypy_extensions import i64
 
 from rainband.errors import StoreError
+from rainband.state.backend.tables import SavedPart
 from rainband.state.disk.read_ahead import NextRows, ReadAhead
 from rainband.state.disk.sizes import memory_of
 from rainband.state.disk.stored import RowIds, StoredTable, decode_row, text_of
 from rainband.state.rows import ABSENT, Row, Rows, Saved
-from rainband.state.tables import SavedPart
 
 ROW_BYTES: Final = 160  # a Row, and its entries in the dict and the lists
 PAGE_ROWS: Final = 256

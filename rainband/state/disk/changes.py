@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from rainband.messaging.columns import has_only_types
+from rainband.messaging.codec.columns import has_only_types
 from rainband.state.disk.cached_rows import CachedRows
 from rainband.state.disk.stored import (
     DATED,

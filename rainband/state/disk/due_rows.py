@@ -5,11 +5,11 @@ from __future__ import annotations
 import heapq
 from typing import Any, Final
 
+from rainband.state.backend.tables import FOREVER, Table
+from rainband.state.backend.timers import COMPACT_ABOVE, TimerQueue, items_below
 from rainband.state.disk.cached_rows import PAGE_ROWS, CachedRows
 from rainband.state.disk.stored import BEFORE_ALL, Position
 from rainband.state.rows import ABSENT, Row
-from rainband.state.tables import FOREVER, Table
-from rainband.state.timers import COMPACT_ABOVE, TimerQueue, items_below
 
 UNDATED: Final[Position] = (FOREVER, -1.0, 0)
 

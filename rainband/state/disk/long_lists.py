@@ -4,7 +4,7 @@
     the table of pieces     (key, row, 7): 30 items    (key, row, 8): 30 items    (key, row, 9): 30 items
 
 Pieces are ordinary rows in the key group of their list. So the cache, the checkpoints and a rescaling need not know
-them. Whoever decodes the files gets whole lists again: see checkpoints/pieced_lists.py.
+them. Whoever decodes the files gets whole lists again: see runtime/checkpoints/pieced_lists.py.
 """
 
 from __future__ import annotations
@@ -14,13 +14,13 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable
 from typing import Any, Final
 
+from rainband.state.backend.tables import Call, SavedPart
+from rainband.state.copying.values import any_shares_tuple
 from rainband.state.disk.cached_rows import CachedRows
 from rainband.state.disk.sizes import memory_of
 from rainband.state.disk.stored import RowIds, StoredTable
 from rainband.state.list_edits import AFTER_ALL
 from rainband.state.rows import ABSENT, Row, Rows, Saved
-from rainband.state.tables import Call, SavedPart
-from rainband.state.values import any_shares_tuple
 
 SCANNED_PIECES: Final = 128  # that scans may add to the cache before the budget is next enforced
 INDEX_BYTES: Final = 400  # a LongList and its empty arrays

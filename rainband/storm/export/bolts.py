@@ -7,7 +7,7 @@ from functools import partial
 from typing import Any
 
 from rainband import EmitRefused, FailTuple, ManualBolt, Tuple
-from rainband.clock import SystemClock
+from rainband.core.clock import SystemClock
 from rainband.storm.export.host import Host, report
 from rainband.storm.resources import storm
 

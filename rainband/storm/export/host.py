@@ -11,9 +11,9 @@ from typing import Any
 
 from rainband import EmitRefused, TopologyContext
 from rainband.formats import json_value
-from rainband.messaging.values import decode_rows, encode_rows
+from rainband.messaging.codec.values import decode_rows, encode_rows
 from rainband.storm.resources import storm
-from rainband.topology.dict_rows import order_by_fields, refuse_dict
+from rainband.topology.rows.dict_rows import order_by_fields, refuse_dict
 
 PACKED = "\x1brainband:"
 

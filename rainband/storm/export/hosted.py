@@ -8,8 +8,8 @@ import sys
 from pathlib import Path
 
 from rainband import Spout, TopologyContext
-from rainband.clock import SystemClock
-from rainband.messaging.value_types import trust_code
+from rainband.core.clock import SystemClock
+from rainband.messaging.codec.value_types import trust_code
 from rainband.packaging.bundle import import_path, load_component
 from rainband.packaging.imports import add_to_path, import_set_up_modules
 from rainband.storm.export.bolts import BoltHost

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from rainband import InvalidConfig, InvalidTopology, Spout, Topology, UsageError
-from rainband.config.storm import LOADS
+from rainband.core.config.storm import LOADS
 from rainband.errors import did_you_mean
 from rainband.packaging.userfile import importing_from
 from rainband.storm.command import Command

@@ -14,7 +14,7 @@ from typing import Any
 import msgspec
 
 from rainband import InvalidConfig, InvalidTopology, Topology, UsageError
-from rainband.config.text import decode_text
+from rainband.core.config.text import decode_text
 from rainband.packaging.userfile import importing_from
 from rainband.storm.command import OWN_PYTHON
 from rainband.storm.declaring import TICK, StormBuilder

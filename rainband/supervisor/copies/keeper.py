@@ -7,12 +7,12 @@ from pathlib import Path
 from typing import NamedTuple
 
 from rainband.errors import RainbandError, Refused, StoreError
-from rainband.host.copy_store import CopyStore, join_names
-from rainband.host.directories import STATE
-from rainband.host.overflow_folders import store_piece
-from rainband.messaging.rpc import failure_of
+from rainband.messaging.rpc.calls import failure_of
 from rainband.records.copies import Addressee, CopyFiles, CopyRequest, Folder, HeldFiles, ReadFile, StoreOverflow
 from rainband.records.requests import Done, Piece, Response
+from rainband.runtime.host.copy_store import CopyStore, join_names
+from rainband.runtime.host.directories import STATE
+from rainband.runtime.host.overflow_folders import store_piece
 from rainband.supervisor.disk import SupervisorMemory
 
 

@@ -8,12 +8,12 @@ from collections.abc import Callable, Sequence
 from contextlib import closing
 from pathlib import Path
 
+from rainband.core.storage.local_files import sync_directory
 from rainband.errors import RainbandError
-from rainband.host.overflow_folders import claim_files, overflow_path
-from rainband.messaging.copy_client import CopyClient
 from rainband.messaging.keys import Keys
+from rainband.messaging.rpc.copy_client import CopyClient
 from rainband.records.copies import Addressee, OverflowMove, StoreOverflow
-from rainband.storage.local_files import sync_directory
+from rainband.runtime.host.overflow_folders import claim_files, overflow_path
 
 PIECE_BYTES = 4 << 20
 

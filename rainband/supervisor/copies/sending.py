@@ -7,10 +7,10 @@ import os
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
-from rainband.host.directories import STATE, is_id, name_of_run
+from rainband.core.storage.local_files import PART
 from rainband.records.copies import Addressee, CopyFiles, HeldFiles
 from rainband.records.requests import Response
-from rainband.storage.local_files import PART
+from rainband.runtime.host.directories import STATE, is_id, name_of_run
 from rainband.supervisor.copies.copier import Transfer
 
 BATCH_BYTES = 4 << 20  # and one more file, of up to 8 MB

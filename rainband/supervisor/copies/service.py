@@ -12,15 +12,15 @@ from typing import NamedTuple
 import msgspec
 
 from rainband.errors import RainbandError, Refused
-from rainband.host.disk_space import is_nearly_full
-from rainband.host.machine import read_machine_id
-from rainband.host.overflow_folders import list_filled_folders
-from rainband.messaging.copy_client import CopyClient
 from rainband.messaging.keys import Keys
-from rainband.messaging.own_address import OwnName
-from rainband.messaging.rpc import RpcServer
+from rainband.messaging.rpc.calls import RpcServer
+from rainband.messaging.rpc.copy_client import CopyClient
+from rainband.messaging.zeromq.own_address import OwnName
 from rainband.records.copies import CopyRequest
 from rainband.records.heartbeats import HeartbeatReply, SupervisorHeartbeat
+from rainband.runtime.host.disk_space import is_nearly_full
+from rainband.runtime.host.machine import read_machine_id
+from rainband.runtime.host.overflow_folders import list_filled_folders
 from rainband.supervisor.copies.copier import Passed, Transfer
 from rainband.supervisor.copies.keeper import CopyKeeper, Release
 from rainband.supervisor.copies.overflow_sender import OverflowSender

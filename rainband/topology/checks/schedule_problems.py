@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from rainband.config.options import KEEP_OPEN
-from rainband.topology.finals import FINAL, UPDATES_ON
+from rainband.core.config.options import KEEP_OPEN
 from rainband.topology.plan import ComponentPlan, Plan
 from rainband.topology.rules.following import spouts_above
 from rainband.topology.rules.scheduled_runs import find_needing_end, find_reread_components, is_scheduled, may_rest
 from rainband.topology.streams import DEAD_LETTERS, LATE
+from rainband.topology.traits.final_aggregates import FINAL, UPDATES_ON
 
 WITHOUT_FINAL = (
     "Compute it from the rows instead of from final(), write it in SQL, which retracts earlier totals, or read all "

@@ -8,7 +8,7 @@ from rainband.errors import UsageError, did_you_mean
 from rainband.topology.declared import Declaration
 from rainband.topology.plan import Plan
 from rainband.topology.rules.succession import find_held_bolts, is_history, list_histories
-from rainband.topology.source_traits import CHANGES_ONLY, describe_source
+from rainband.topology.traits.source_traits import CHANGES_ONLY, describe_source
 
 
 def find_unknown_histories(plan: Plan) -> Iterator[str]:

@@ -6,11 +6,11 @@ from collections.abc import Iterator
 from itertools import combinations
 
 from rainband.groupings.specs import FIELDS
-from rainband.topology.checks.slips import is_ignored, may_backdate, user_classes
+from rainband.topology.checks.class_mistakes import is_ignored, may_backdate, user_classes
 from rainband.topology.checks.time_warnings import is_join, list_next_timed_bolts
 from rainband.topology.declared import Declaration, DeclaredComponent
 from rainband.topology.plan import ComponentPlan, Plan
-from rainband.topology.stateful import awaits
+from rainband.topology.traits.stateful import awaits
 
 
 def find_time_problems(declaration: Declaration, plan: Plan) -> Iterator[str]:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from rainband.groupings.specs import FIELDS
 from rainband.topology.components import Sink, StatefulBolt
 from rainband.topology.declared import DeclaredComponent
-from rainband.topology.divisions import BY_KEY, DIVIDES, MIXES, UNDECLARED, is_marked_divisible, is_users
-from rainband.topology.source_traits import describe_source
+from rainband.topology.traits.divisions import BY_KEY, DIVIDES, MIXES, UNDECLARED, is_marked_divisible, is_users
+from rainband.topology.traits.source_traits import describe_source
 
 
 def choose_division(declared: DeclaredComponent) -> str:

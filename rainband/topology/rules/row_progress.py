@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 
-from rainband.config.settings import Config
+from rainband.core.config.settings import Config
 from rainband.records.heartbeats import WorkerHeartbeat
 from rainband.topology.plan import Plan
 from rainband.topology.rules.confirmed_rows import (

@@ -14,7 +14,7 @@ A local run keeps a table that is certain to be the same: see local/table_versio
 
 from __future__ import annotations
 
-from rainband.config.options import KEEP_OPEN
+from rainband.core.config.options import KEEP_OPEN
 from rainband.topology.plan import ComponentPlan, Plan
 from rainband.topology.streams import DEAD_LETTERS
 

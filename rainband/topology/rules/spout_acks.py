@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from rainband.config.settings import Config
+from rainband.core.config.settings import Config
 from rainband.topology.components import can_seek, overrides
 from rainband.topology.plan import Plan
 

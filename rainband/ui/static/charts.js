@@ -5,7 +5,7 @@ import { clock } from "./format.js";
 
 const WIDTH = 300;
 const HEIGHT = 84;
-const GROWTH = 1.04; // of the buckets of a histogram, as in rainband/metrics/histogram.py
+const GROWTH = 1.04; // of the buckets of a histogram, as in rainband/core/metrics/histogram.py
 const UNMEASURED = -529; // the bucket of 0
 const ROWS = 18;
 const LABEL = 0.22; // of the width, which the label of a mark may need

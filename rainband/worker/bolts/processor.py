@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any
 
 from mypy_extensions import i64, mypyc_attr
 
-from rainband.checkpoints.snapshot import Restoring, Snapshot
 from rainband.errors import EmitRefused, Refused
+from rainband.runtime.checkpoints.snapshot import Restoring, Snapshot
 from rainband.topology.tuples import Tuple
 from rainband.worker.bolts.status import TaskStatus
 from rainband.worker.letters.letter import Letter

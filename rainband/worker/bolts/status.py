@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from rainband.topology.tuples import Tuple
 
 if TYPE_CHECKING:
-    from rainband.worker.bolts.retrying import RetryInPlace
+    from rainband.worker.bolts.stateful.retrying import RetryInPlace
 
 
 class OpenCall(NamedTuple):

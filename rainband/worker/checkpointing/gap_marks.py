@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from rainband.checkpoints.files import StateFiles
+from rainband.runtime.checkpoints.files import StateFiles
 
 
 class GapMarks:

@@ -8,15 +8,15 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from rainband.checkpoints.assignments import PartAssignments, assignments_of
-from rainband.checkpoints.class_changes import keeps_stored_rows
-from rainband.checkpoints.files import SavedRows
-from rainband.checkpoints.losses import Losses
 from rainband.records.checkpoints import CheckpointPart
+from rainband.runtime.checkpoints.evolution.class_changes import keeps_stored_rows
+from rainband.runtime.checkpoints.evolution.unloadable_values import Losses
+from rainband.runtime.checkpoints.files import SavedRows
+from rainband.runtime.checkpoints.key_group_assignments import PartAssignments, assignments_of
 from rainband.topology.plan import Plan
 from rainband.worker.checkpointing.protocol import WorkerCheckpoints
-from rainband.worker.checkpointing.savepoints import records_of
-from rainband.worker.surroundings import Surroundings
+from rainband.worker.checkpointing.restore.savepoints import records_of
+from rainband.worker.host_interface import Surroundings
 
 
 class RestorePoint:

@@ -15,11 +15,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from rainband.checkpoints.file_chain import Step
-from rainband.checkpoints.files import StateFiles
-from rainband.checkpoints.snapshot import Snapshot
 from rainband.errors import StoreError
 from rainband.records.tallies import Tally, summed
+from rainband.runtime.checkpoints.file_chain import Step
+from rainband.runtime.checkpoints.files import StateFiles
+from rainband.runtime.checkpoints.snapshot import Snapshot
 from rainband.worker.wiring import Wiring
 
 # These are integers, because each pass of the worker's loop compares them.
@@ -50,7 +50,7 @@ class Round:
         self.piece = ""  # the name of the last one that was handed to the storage
         self.work_done = work_done
         self.paused_in = paused_in  # the version of the assignment, if the spouts had paused
-        self.awaited_steps = awaited_steps  # see source_hold.py
+        self.awaited_steps = awaited_steps  # see restore/source_hold.py
         self.unfinished_rows = unfinished_rows or {}
         self.tallies: dict[str, Tally] = {}
         self.unacked: dict[str, int] | None = None

@@ -29,5 +29,5 @@ Otherwise two workers would fill each other's inboxes, and nearly all rows would
 
 For a bolt with a `Combiner`, the sender pre-aggregates by key, and sends one *partial result* per key. It flushes them
 before each barrier, so it has no state to save. The receiver adds counts and sums to its state without calling the bolt
-(`bolts/merging.py`).
+(`worker/bolts/stateful/merging.py`).
 """

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from mypy_extensions import i64
 
-from rainband.messaging.columns import SURE_TYPES, shapes
+from rainband.messaging.codec.columns import SURE_TYPES, shapes
 
 BULKY_BYTES: Final = 1024
 SKIPPED_ROWS: Final = 30  # between two rows that are weighed, while all are small

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rainband.messaging.frames import DATA
-from rainband.messaging.links import Links
+from rainband.messaging.links.frames import DATA
+from rainband.messaging.links.pool import Links
 from rainband.worker.flow.inbound import Inbound
 from rainband.worker.flow.outbound import Outbound
 from rainband.worker.flow.outbox import Outbox

@@ -11,9 +11,9 @@ from mypy_extensions import i32, i64
 
 from rainband.acker.tree import Tree, TreeGroup
 from rainband.errors import EmitRefused, RainbandError, ValueRefused, WireError
-from rainband.messaging.packing import RECENT_TEXTS, unpack_rows
-from rainband.messaging.values import decode_apart, decode_rows
-from rainband.messaging.wrapped_rows import read_template
+from rainband.messaging.codec.packing import RECENT_TEXTS, unpack_rows
+from rainband.messaging.codec.values import decode_apart, decode_rows
+from rainband.messaging.codec.wrapped_rows import read_template
 from rainband.topology.tuples import Source, Tuple, make_tuple
 from rainband.worker.flow.edge_ids import EdgeIdGenerator
 from rainband.worker.flow.outbox import Outbox

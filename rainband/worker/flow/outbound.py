@@ -11,10 +11,10 @@ from mypy_extensions import i32, i64
 
 from rainband.acker.tree import Tree, TreeGroup
 from rainband.errors import ValueRefused
-from rainband.messaging.frames import ACKS, CREDIT, DATA, Buffer
-from rainband.messaging.link import MESSAGE_BYTES_MAX, Link
-from rainband.messaging.pieces import bytes_header, end_of_longest
-from rainband.messaging.values import encode_large_rows, encode_rows
+from rainband.messaging.codec.pieces import bytes_header, end_of_longest
+from rainband.messaging.codec.values import encode_large_rows, encode_rows
+from rainband.messaging.links.frames import ACKS, CREDIT, DATA, Buffer
+from rainband.messaging.links.link import MESSAGE_BYTES_MAX, Link
 from rainband.worker.flow.edge_ids import EdgeIdGenerator
 from rainband.worker.flow.outbox import BATCH_BYTES, Outbox, TupleBatch
 from rainband.worker.flow.read_times import ReadStamps, read_at

@@ -10,7 +10,7 @@ from math import inf
 from typing import Final
 
 from rainband.acker.tree import Tree, TreeGroup
-from rainband.clock import Clock
+from rainband.core.clock import Clock
 from rainband.worker.flow.spout_turns import Turn
 
 TICK_S: Final = 0.0001

@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any
 from weakref import WeakSet
 
-from rainband.clock import Clock
+from rainband.core.clock import Clock
 from rainband.worker.offloop.call import CURRENT_CALL, CallResults, OffLoopCall, run_call
 from rainband.worker.offloop.runners import cancel_work, stack_of
 

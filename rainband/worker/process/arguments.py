@@ -8,10 +8,10 @@ from pathlib import Path
 
 import msgspec
 
-from rainband.config.options import DRPC_SERVERS_VARIABLE, LOCAL_DRPC
+from rainband.core.config.options import DRPC_SERVERS_VARIABLE, LOCAL_DRPC
 from rainband.errors import Refused, UsageError
-from rainband.host.directories import stacks_path
 from rainband.records.placement import Slot
+from rainband.runtime.host.directories import stacks_path
 
 
 class WorkerArguments(msgspec.Struct, frozen=True):

@@ -12,12 +12,12 @@ from collections.abc import Callable
 from pathlib import Path
 
 from rainband.errors import RainbandError, TopologyNotFound
-from rainband.host.directories import read_nimbus
 from rainband.messaging.keys import Keys
-from rainband.messaging.rpc import RpcClient
+from rainband.messaging.rpc.calls import RpcClient
 from rainband.records.placement import Assignment, Slot
 from rainband.records.requests import GetCluster, GetTopology, Request, Response
 from rainband.records.statistics import ClusterSummary, TopologySummary
+from rainband.runtime.host.directories import read_nimbus
 
 SILENT_S = 5.0
 KILLED = "the topology was killed"

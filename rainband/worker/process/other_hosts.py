@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 
-from rainband.checkpoints.pieces import DamagedFile
 from rainband.errors import ClusterUnavailable, RainbandError, StoreError
-from rainband.host.copy_store import find_copy, read_copy
-from rainband.messaging.copy_client import CopyClient
 from rainband.messaging.keys import Keys
+from rainband.messaging.rpc.copy_client import CopyClient
 from rainband.records.copies import Addressee, Partner, ReadFile
 from rainband.records.requests import GetCluster, Piece, Request, Response
 from rainband.records.statistics import ClusterSummary
+from rainband.runtime.checkpoints.pieces import DamagedFile
+from rainband.runtime.host.copy_store import find_copy, read_copy
 
 
 class OtherHosts:

@@ -11,8 +11,8 @@ from datetime import datetime
 from typing import Any
 from zoneinfo import ZoneInfo
 
-from rainband.clock import SystemClock
-from rainband.logs.lines import STREAMS, TEXT, USER_ERRORS, JsonFormat, LineHandler, Origin, PrintedLines
+from rainband.core.clock import SystemClock
+from rainband.core.logs.lines import STREAMS, TEXT, USER_ERRORS, JsonFormat, LineHandler, Origin, PrintedLines
 from rainband.worker.process.logfile import LogFile
 
 BASIC_CONFIG_IGNORED = "logging.basicConfig was ignored, because the worker has configured logging. Pass force=True"

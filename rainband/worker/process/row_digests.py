@@ -10,9 +10,9 @@ import pickle
 from hashlib import blake2b
 from typing import Any
 
-from rainband.messaging.columns import DEPTH_MAX, is_native
-from rainband.messaging.library_values import ADAPTERS, adapter_name
-from rainband.messaging.value_types import KnownClass, is_numpy, known_class
+from rainband.messaging.codec.columns import DEPTH_MAX, is_native
+from rainband.messaging.codec.library_values import ADAPTERS, adapter_name
+from rainband.messaging.codec.value_types import KnownClass, is_numpy, known_class
 
 DIGEST_BYTES = 8
 

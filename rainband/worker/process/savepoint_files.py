@@ -15,16 +15,16 @@ from pathlib import Path
 
 import msgspec
 
-from rainband.checkpoints.verification import is_copy_of
-from rainband.clock import SystemClock
+from rainband.core.clock import SystemClock
 from rainband.errors import ClusterUnavailable, StoreError
-from rainband.host.directories import read_nimbus, write_file
-from rainband.host.downloads import download
-from rainband.host.sent_files import find_sent
 from rainband.messaging.keys import Keys
-from rainband.messaging.rpc import RpcClient
+from rainband.messaging.rpc.calls import RpcClient
 from rainband.records.checkpoints import Checkpoint, Selection
 from rainband.records.requests import Request, Response
+from rainband.runtime.checkpoints.verification import is_copy_of
+from rainband.runtime.host.directories import read_nimbus, write_file
+from rainband.runtime.host.downloads import download
+from rainband.runtime.host.sent_files import find_sent
 
 FETCH_S = 20.0  # a new leader may have to be elected, and to get the file from another Nimbus or a supervisor
 RETRY_S = 0.5

@@ -5,10 +5,10 @@ from __future__ import annotations
 from pathlib import Path
 
 from rainband.errors import UsageError
-from rainband.host.control import ControlLink
-from rainband.host.directories import CONTROL, read_control
-from rainband.host.messages import FromWorker, Hello, ToWorker
-from rainband.messaging.network import ZmqNetwork
+from rainband.messaging.links.network import ZmqNetwork
+from rainband.runtime.host.control import ControlLink
+from rainband.runtime.host.directories import CONTROL, read_control
+from rainband.runtime.host.messages import FromWorker, Hello, ToWorker
 
 LINGER_MS = 500
 

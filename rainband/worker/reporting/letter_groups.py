@@ -6,8 +6,8 @@ import heapq
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 
-from rainband.metrics.causes import pattern_of
 from rainband.records.letters import EXAMPLES_MAX, GROUPS_MAX, LetterGroup
+from rainband.runtime.health.error_causes import pattern_of
 from rainband.worker.letters.kept import KeptLetter
 
 COUNTED_MAX = 10 * GROUPS_MAX  # a group that is small here may be among the largest of the whole topology

@@ -9,8 +9,8 @@ from typing import Any
 import msgspec
 
 from rainband.errors import describe_error
-from rainband.metrics.causes import EXCEPTION
 from rainband.records.letters import StoredLetter
+from rainband.runtime.health.error_causes import EXCEPTION
 from rainband.topology.plan import Plan
 from rainband.topology.tuples import Tuple
 from rainband.worker.letters.copies import spell_out

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rainband.records.checkpoints import SinkProgress
-from rainband.worker.bolts.sinks import SinkProcessor
+from rainband.worker.bolts.sinks.processor import SinkProcessor
 
 if TYPE_CHECKING:
     from rainband.worker.wiring import Wiring

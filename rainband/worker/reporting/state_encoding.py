@@ -13,7 +13,7 @@ import msgspec
 from msgspec import Raw
 from msgspec.msgpack import Ext
 
-from rainband.messaging.values import DICT
+from rainband.messaging.codec.values import DICT
 from rainband.worker.reporting.state_showing import Pair, StateShower
 
 PIECE_ITEMS = 256  # at most. A collection with more is encoded in pieces

@@ -12,7 +12,7 @@ import msgspec
 
 from rainband.errors import ValueRefused
 from rainband.groupings.specs import FIELDS
-from rainband.messaging.values import check_value, encode_rows
+from rainband.messaging.codec.values import check_value, encode_rows
 from rainband.models import family_of, field_names
 from rainband.state.key_text import to_json_form
 from rainband.topology.plan import Plan

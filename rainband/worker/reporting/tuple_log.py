@@ -7,8 +7,8 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import wraps
 from typing import Any
 
-from rainband.logs.lines import about
-from rainband.topology.dict_rows import order_by_fields
+from rainband.core.logs.lines import about
+from rainband.topology.rows.dict_rows import order_by_fields
 from rainband.worker.flow.outputs import OutputStream
 from rainband.worker.reporting.mask import Mask
 from rainband.worker.tasks.instruments import Instruments

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from rainband.records.checkpoints import DueBatch
-from rainband.worker.bolts.sinks import SinkProcessor
+from rainband.worker.bolts.sinks.processor import SinkProcessor
 from rainband.worker.bolts.task import BoltTask
 
 if TYPE_CHECKING:

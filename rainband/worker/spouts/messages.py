@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 
 from rainband.errors import WireError
-from rainband.messaging.frames import CONTROL
+from rainband.messaging.links.frames import CONTROL
 from rainband.worker.spouts.local_spout import LocalSpout
 
 BROADCAST = b"news"  # begins its messages among those of the kind CONTROL

@@ -6,12 +6,12 @@ import logging
 from collections.abc import Iterable, Mapping
 from typing import Protocol
 
-from rainband.checkpoints.files import LETTERS
 from rainband.errors import StoreError, ValueRefused
-from rainband.host.heartbeat_budget import POSITIONS_BYTES_MAX
-from rainband.messaging.positions import TOO_LARGE_CURE, with_placement
-from rainband.messaging.values import encode_rows
+from rainband.messaging.codec.positions import TOO_LARGE_CURE, with_placement
+from rainband.messaging.codec.values import encode_rows
 from rainband.records.letters import letters_key
+from rainband.runtime.checkpoints.files import LETTERS
+from rainband.runtime.host.heartbeat_budget import POSITIONS_BYTES_MAX
 from rainband.topology.position_log import PositionSnapshot, resolve_position
 from rainband.worker.spouts.local_spout import LARGE_BYTES, LocalSpout, pause_after_save
 from rainband.worker.tasks.turns import OnError
@@ -20,7 +20,7 @@ log = logging.getLogger("rainband.worker")
 
 
 class SpoutPositions(Protocol):
-    """Stores the positions of ReliableSpouts: see rainband.cluster.positions."""
+    """Stores the positions of ReliableSpouts: see rainband.runtime.host.positions."""
 
     def get(self, component: str, task_index: int) -> bytes | None: ...
 

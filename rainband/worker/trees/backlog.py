@@ -13,9 +13,9 @@ from typing import Final, Protocol
 
 import msgspec
 
-from rainband.durations import double_delay
+from rainband.core.durations import double_delay
 from rainband.errors import WireError
-from rainband.messaging.frames import BACKLOG
+from rainband.messaging.links.frames import BACKLOG
 
 SOON_S = 0.001
 LATER_S = 0.05

@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from rainband.messaging import frames
-from rainband.messaging.frames import CONTROL
-from rainband.messaging.links import Links
+from rainband.messaging.links import frames
+from rainband.messaging.links.frames import CONTROL
+from rainband.messaging.links.pool import Links
 from rainband.topology.plan import Plan
 from rainband.worker.trees.tracker import TreeTracker
 

@@ -25,12 +25,12 @@ from rainband.acker.ledger import Ledger, Verdict
 from rainband.acker.pending import COUNTER_BITS, INCARNATION_BITS, PendingTrees
 from rainband.acker.tree import Tree, TreeGroup
 from rainband.errors import WireError
-from rainband.messaging.packing import number_at
+from rainband.messaging.codec.packing import number_at
 from rainband.worker.flow.outbox import Outbox
 from rainband.worker.flow.run_queue import RunQueue
 from rainband.worker.flow.targets import Target
 from rainband.worker.flow.wire import ID_BYTES, REPORT_BYTES
-from rainband.worker.trees.verdicts import FAILED, LOST, TIMED_OUT
+from rainband.worker.trees.failure_reasons import FAILED, LOST, TIMED_OUT
 
 if TYPE_CHECKING:
     from rainband.worker.spouts.task import SpoutTask

@@ -17,13 +17,13 @@ from kit.needs import started
 from kit.reading import keeping
 from kit.sinks import writing
 from rainband import UsageError
-from rainband.connections.addresses import POSTGRES, Address, Server
+from rainband.connectors.addresses import POSTGRES, Address, Server
+from rainband.connectors.database.source import _digest
+from rainband.connectors.postgres import catalog
+from rainband.connectors.postgres.unlogged import shape_of, unlogged_changes
 from rainband.sinks import SqlSink
 from rainband.sources import PostgresChanges, SqlSpout
 from rainband.sources.capture.rows import values_of
-from rainband.sources.postgres import catalog
-from rainband.sources.postgres.unlogged import shape_of, unlogged_changes
-from rainband.sources.sql import _digest
 
 
 def run(server, *statements):

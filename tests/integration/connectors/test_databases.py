@@ -20,11 +20,11 @@ from kit.notes import Note, notes
 from kit.sinks import writing
 from rainband import LocalCluster, Sink, TopologyBuilder, UsageError
 from rainband.cli.main import run
+from rainband.connectors.postgres import catalog
+from rainband.connectors.postgres.reader import UNSTORED_LOOKS, ChangeReader
+from rainband.connectors.postgres.spout import ChangeSource
 from rainband.sinks import MqttSink, SqlSink
 from rainband.sources import FileSpout, PostgresChanges, SqlSpout
-from rainband.sources.postgres import catalog
-from rainband.sources.postgres.reader import UNSTORED_LOOKS, ChangeReader
-from rainband.sources.postgres.spout import ChangeSource
 from rainband.sql import Query
 from rainband.streams import StreamBuilder
 from rainband.testing import check_source

@@ -19,7 +19,7 @@ from kit.connectors import QUICK, serving, until
 from kit.key_types import check_key_types
 from kit.queries import WRITTEN, Collect, append, run, table, written
 from rainband import LocalCluster
-from rainband.connections.databases import engine_of
+from rainband.connectors.database.connection import engine_of
 from rainband.sources import FileSpout
 from rainband.streams import StreamBuilder, run_stream
 from rainband.tables import RedisTable, SqlTable

@@ -20,7 +20,7 @@ from kit.relay import Relay
 from kit.replicas import MySqlPair, PostgresPair, RedisPair
 from kit.sinks import prepared, tuples
 from rainband import Batch, FailTuple, UsageError
-from rainband.connections.databases import engine_of
+from rainband.connectors.database.connection import engine_of
 from rainband.sinks import RedisSink, SqlSink
 from rainband.sources import MySqlChanges, RedisStreamSpout, SqlSpout
 from rainband.tables import RedisTable
@@ -183,7 +183,7 @@ def test_sentinel_replaces_the_primary(redis_pair, sentinel, monkeypatch, is_kil
     pair = redis_pair
     hosts = f"127.0.0.1:{free_port()},127.0.0.1:{sentinel.tls_port}"  # the first is down
     url = f"rediss+sentinel://{LOGIN}@{hosts}/shop/0?sentinel_password=other-s3cret"
-    monkeypatch.setattr("rainband.connections.freshness.FRESH_S", 3600 if is_killed else 0)
+    monkeypatch.setattr("rainband.connectors.freshness.FRESH_S", 3600 if is_killed else 0)
     with without_loss(*pair.probes(url=url, tls={"ca": pair.primary.cert})) as job:
         until(pair.has_caught_up)
         if is_killed:

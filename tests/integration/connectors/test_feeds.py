@@ -22,8 +22,8 @@ from kit.items import message as wrapped
 from kit.notes import Note
 from kit.reading import keeping, kept
 from rainband import LocalCluster
+from rainband.connectors.feeds import reader, sse, tcp, websocket
 from rainband.sources import SocketSpout, SseSpout, WebSocketSpout
-from rainband.sources.feeds import reader, sse, tcp, websocket
 from rainband.streams import Latest, StreamBuilder
 
 HEAD = b"HTTP/1.1 200 OK\r\ncontent-type: text/event-stream; charset=utf-8\r\n\r\n"

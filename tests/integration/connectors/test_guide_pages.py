@@ -20,8 +20,8 @@ from kit.pages import GUIDE, ROOT, Reader, blocks_of, needs_a_server
 from kit.search import InSearch, MockSearch
 from kit.server_pages import follow, statement_of, text_of
 from rainband import LocalCluster
-from rainband.connections.addresses import Address, Server
-from rainband.connections.nats import NATS, NatsConnection
+from rainband.connectors.addresses import Address, Server
+from rainband.connectors.nats.connection import NATS, NatsConnection
 
 # In tests/stores, tests/shippers, test_sqs.py and tests/integration/test_models.py.
 TESTED_ELSEWHERE = {"activemq", "clickhouse", "logs", "pubsub", "pulsar", "sqs", "conversation"}

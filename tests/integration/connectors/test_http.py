@@ -19,11 +19,11 @@ from kit.notes import Note, notes
 from kit.reading import keeping, kept
 from kit.sinks import FAULTS_S, prepared, tuples, writing
 from rainband import Batch, LocalCluster, run_bolt
+from rainband.connectors.http.sink import retry_after_s
+from rainband.connectors.http.source import server
 from rainband.formats import Csv, Json, Lines
 from rainband.sinks import HttpSink
-from rainband.sinks.http import retry_after_s
 from rainband.sources import IterableSpout, WebhookSpout
-from rainband.sources.webhook import server
 from rainband.testing import check_sink, check_source
 
 pytestmark = pytest.mark.usefixtures("small_ca_bundle")

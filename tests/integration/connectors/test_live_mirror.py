@@ -16,10 +16,10 @@ from kit.connectors import serving, until
 from kit.needs import started
 from kit.pgbouncer import PgBouncer
 from rainband import LocalCluster, TopologyBuilder
+from rainband.connectors.postgres.catalog import Catalog
+from rainband.connectors.postgres.reader import ChangeReader
 from rainband.sinks import SqlSink
 from rainband.sources import PostgresChanges
-from rainband.sources.postgres.catalog import Catalog
-from rainband.sources.postgres.reader import ChangeReader
 
 DIFFERENCES = """
     (SELECT id, cents, note FROM orders WHERE cents >= 0 EXCEPT ALL SELECT id, cents, note FROM copies)

@@ -18,7 +18,7 @@ from kit.reading import keeping, kept
 from kit.relay import Relay
 from kit.sinks import FAULTS_S, writing
 from rainband import LocalCluster
-from rainband.connections import freshness
+from rainband.connectors import freshness
 from rainband.formats import Json, Raw
 from rainband.sinks import MqttSink
 from rainband.sources import MqttSpout
@@ -249,7 +249,7 @@ def test_a_stale_packet_limit_is_asked_for_again_before_a_row_is_rejected(server
 
 def test_failover_contract(server, monkeypatch):
     for name in "TIMEOUT_S", "KEEP_ALIVE_S":
-        monkeypatch.setattr(f"rainband.connections.mqtt.{name}", 3)
+        monkeypatch.setattr(f"rainband.connectors.mqtt.connection.{name}", 3)
     Topic(server, "moving")
     with Relay(server.port) as relay:
         url = relay.reroute(server.url)

@@ -11,9 +11,9 @@ from servers.brokers import Redis
 from servers.mariadb import MariaDb
 
 from kit.connectors import serving
-from rainband.editor.previews import Previewer
-from rainband.editor.records import PreviewOrder
 from rainband.topology.secrets import Secrets
+from rainband.ui.editor.previews.previewer import Previewer
+from rainband.ui.editor.records import PreviewOrder
 
 ROWS = [{"id": n, "word": f"w{n}"} for n in range(1200)]
 FLOW = """CREATE TABLE given {} WITH ({});
@@ -22,7 +22,7 @@ CREATE TABLE written WITH ({}); INSERT INTO written SELECT id, word FROM given;"
 
 @pytest.fixture(autouse=True)
 def patient(monkeypatch):
-    monkeypatch.setattr("rainband.editor.samples.READ_S", 60.0)
+    monkeypatch.setattr("rainband.ui.editor.previews.samples.READ_S", 60.0)
 
 
 @pytest.fixture

@@ -21,12 +21,12 @@ from kit.reading import keeping, kept
 from kit.relay import Relay
 from kit.sinks import FAULTS_S, prepared, tuples, writing
 from rainband import Batch, Bolt, FailTuple, LocalCluster, Sink, TopologyBuilder
-from rainband.editor.previews import Previewer
-from rainband.editor.records import PreviewOrder
 from rainband.sinks import RabbitSink
 from rainband.sources import RabbitSpout
 from rainband.testing import check_sink, check_source
 from rainband.topology.secrets import Secrets
+from rainband.ui.editor.previews.previewer import Previewer
+from rainband.ui.editor.records import PreviewOrder
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 

@@ -14,9 +14,9 @@ from kit.notes import Note, notes
 from kit.reading import check_divided_in_order
 from kit.sinks import FAULTS_S, prepared, tuples, writing
 from rainband import Batch, FailTuple, LocalCluster, RainbandError, run_bolt
+from rainband.connectors.redis.sink import PART_ROWS
 from rainband.formats import Json
 from rainband.sinks import RedisSink
-from rainband.sinks.redis import PART_ROWS
 from rainband.sources import RedisStreamSpout
 from rainband.testing import check_sink, check_source
 

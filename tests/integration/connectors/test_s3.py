@@ -4,8 +4,8 @@ import pytest
 
 from kit.buckets import BucketContract, serve_bucket
 from kit.connectors import reading
+from rainband.connectors.files.source.listing import RemoteFiles
 from rainband.sources import FileSpout
-from rainband.sources.files.finding import RemoteFiles
 
 
 @pytest.fixture(scope="module")

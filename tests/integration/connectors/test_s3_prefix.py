@@ -8,9 +8,9 @@ from servers.minio import Minio
 
 from kit.connectors import until
 from kit.needs import started
+from rainband.connectors.files.source.listing import RemoteFiles
 from rainband.sinks import FileSink
 from rainband.sources import FileSpout
-from rainband.sources.files.finding import RemoteFiles
 from rainband.streams import StreamBuilder, run_stream
 
 boto3 = pytest.importorskip("boto3")

@@ -10,7 +10,7 @@ from kit.logins import SECRET, Login, SinkProbe, check_login
 from kit.search import INTEGER, InSearch, MockIndex, MockSearch, SearchContract, error
 from kit.sinks import tuples
 from rainband import Batch, LocalCluster, TopologyBuilder, TopologyContext, UsageError
-from rainband.connections import search
+from rainband.connectors.search import connection as search
 from rainband.sinks import SearchSink
 from rainband.sources import IterableSpout
 
@@ -63,7 +63,7 @@ def test_a_row_cannot_choose_a_hidden_or_reserved_index(server):
 
 
 def test_an_index_that_rows_choose_is_not_checked_for_aliases_again(server, monkeypatch):
-    monkeypatch.setattr("rainband.connections.freshness.FRESH_S", 0)
+    monkeypatch.setattr("rainband.connectors.freshness.FRESH_S", 0)
     rows = [(tenant, 1) for tenant in "abc"]
     with task(InSearch(server).sink("-{tenant}", key=["tenant", "id"])) as sink:
         write(sink, "w-1", "tenant id", rows)  # which creates them

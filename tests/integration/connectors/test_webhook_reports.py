@@ -15,9 +15,9 @@ from kit.items import EVENTS
 from kit.notes import Note
 from kit.reading import keeping, kept
 from rainband import LocalCluster
+from rainband.connectors.http.source import budget, server
 from rainband.formats import Csv, Lines, Protobuf
 from rainband.sources import WebhookSpout
-from rainband.sources.webhook import budget, server
 from rainband.sql import Query
 
 pytestmark = pytest.mark.usefixtures("small_ca_bundle")
@@ -141,7 +141,7 @@ def test_refusals_get_one_notice_a_minute_and_degrade_health_for_as_long(port, c
 
 
 def test_with_two_in_flight_each_request_starts_a_checkpoint(port, client, monkeypatch):
-    monkeypatch.setattr("rainband.sources.webhook.spout.PATIENCE_S", 3600)
+    monkeypatch.setattr("rainband.connectors.http.source.spout.PATIENCE_S", 3600)
     spout = WebhookSpout(port, format=Lines(), in_flight=2)
     with LocalCluster() as cluster:
         cluster.submit(keeping(spout, config={"topology.checkpoint.interval.secs": 3600}))

@@ -12,7 +12,7 @@ from kit.changes import Tables, into_sqlite, keyed, logged, stored
 from kit.queries import append, bag, cluster_to_kill_in, outcome, table, topology_of
 from rainband.local import engine
 from rainband.sql import query as sql_query
-from rainband.worker.surroundings import Surroundings
+from rainband.worker.host_interface import Surroundings
 
 QUERIES = [
     "SELECT id FROM a WHERE t BETWEEN now() - INTERVAL 5 SECOND AND now() + INTERVAL 9 SECOND OR v IS NULL",

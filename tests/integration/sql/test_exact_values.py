@@ -7,7 +7,7 @@ import pytest
 from kit.changes import into_sqlite, stored
 from kit.queries import append, cluster_to_kill_in, moment, run, table, topology_of, written
 from rainband import LocalCluster
-from rainband.sql.running import sessions, totals
+from rainband.sql.running.operators import sessions, totals
 
 PLACES = "k TEXT, x DOUBLE, y FLOAT, t TIMESTAMPTZ"
 

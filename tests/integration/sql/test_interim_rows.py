@@ -74,7 +74,7 @@ def test_a_deploy_may_leave_the_bolt_for_failures_out(tmp_path, cluster, monkeyp
 
 def test_a_deploy_without_the_bolt_for_failures_waits_for_its_failed_rows(tmp_path, cluster, monkeypatch):
     script = keyed(tmp_path, [{"id": 2, "k": "bad", "v": 0}]) + SHARE
-    monkeypatch.setattr("rainband.sql.running.failures.TICKS", 100)
+    monkeypatch.setattr("rainband.sql.running.operators.failures.TICKS", 100)
     running = cluster.submit(topology_of(script))
     cluster.advance(3)
     monkeypatch.setattr("rainband.sql.topology.Assembly._has_interim_rows", lambda *_: False)

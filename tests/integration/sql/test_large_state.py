@@ -7,7 +7,7 @@ import pytest
 
 from kit.queries import append, bag, cluster_to_kill_in, in_duckdb, moment, table, topology_of, written
 from rainband.sql.plan import GROUP
-from rainband.sql.running.totals import TotalsOperator
+from rainband.sql.running.operators.totals import TotalsOperator
 
 ON_DISK = {"topology.state.memory.mb": 1}
 TOTALS = "SELECT k, sum(id) FROM a GROUP BY k"
@@ -43,9 +43,9 @@ def has_evicted_records(engine):
     ids=["totals", "window", "join"],
 )
 def test_state_leaves_memory_and_survives_a_kill_and_other_tasks(tmp_path, monkeypatch, query):
-    monkeypatch.setattr("rainband.worker.checkpointing.disk_state.ROWS_SHARE", 0.02)
-    monkeypatch.setattr("rainband.sql.running.hold.INLINE_BYTES", 0)
-    monkeypatch.setattr("rainband.sql.running.hold.MERGE_BYTES", 2000)
+    monkeypatch.setattr("rainband.worker.checkpointing.disk.state.ROWS_SHARE", 0.02)
+    monkeypatch.setattr("rainband.sql.running.operators.append_only.INLINE_BYTES", 0)
+    monkeypatch.setattr("rainband.sql.running.operators.append_only.MERGE_BYTES", 2000)
     script = table(tmp_path, "a", rows(0, 600), follow=True, batch_rows=60)
     script += stored_totals(tmp_path) if query == TOTALS else query
     with cluster_to_kill_in() as cluster:

@@ -22,7 +22,7 @@ from kit.queries import WRITTEN, outcome, topology_of
 from kit.registry import Registry
 from rainband import LocalCluster, RetryLater, complete_topology
 from rainband.formats import Avro
-from rainband.formats.registered import registered_parser, without_blocking
+from rainband.formats.schema.registry_reading import registered_parser, without_blocking
 from rainband.sources import KafkaSpout
 from rainband.sources.deletions import Tombstone, TopicKey
 from rainband.streams import StreamBuilder

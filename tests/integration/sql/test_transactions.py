@@ -14,11 +14,11 @@ from servers.postgres import LogicalPostgres
 from kit.needs import started
 from kit.queries import cluster_to_kill_in, topology_of
 from rainband import Client, LocalCluster, Refused
+from rainband.connectors.postgres.pgoutput import Parser
+from rainband.connectors.postgres.reader import ChangeReader
+from rainband.connectors.postgres.spout import ChangeSource
 from rainband.sources.capture.changes import Relation
 from rainband.sources.messages import Trickle
-from rainband.sources.postgres.pgoutput import Parser
-from rainband.sources.postgres.reader import ChangeReader
-from rainband.sources.postgres.spout import ChangeSource
 from rainband.supervisor.embedded import EmbeddedCluster
 
 pytestmark = pytest.mark.usefixtures("without_pandas")

@@ -3,7 +3,7 @@
 import zipfile
 
 from kit.storm import fetched
-from rainband.config.sources import read_settings
+from rainband.core.config.sources import read_settings
 
 
 def test_all_defaults_are_accepted(tmp_path):

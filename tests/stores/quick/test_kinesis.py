@@ -16,12 +16,12 @@ from kit.notes import Note, notes
 from kit.reading import check_divided_in_order, keeping, kept
 from kit.sinks import FAULTS_S, tuples
 from rainband import Batch, FailTuple, LocalCluster, TopologyContext, UsageError
-from rainband.connections import kinesis as connection
+from rainband.connectors.kinesis import connection
+from rainband.connectors.kinesis.sink import KEY_CHARACTERS, RECORD_KIB, REQUEST_RECORDS
+from rainband.connectors.kinesis.source.reader import PAGES_RECORDS
 from rainband.sinks import KinesisSink
-from rainband.sinks.kinesis import KEY_CHARACTERS, RECORD_KIB, REQUEST_RECORDS
 from rainband.sources import KinesisSpout
 from rainband.sources.contract import Impasse
-from rainband.sources.kinesis.reader import PAGES_RECORDS
 from rainband.testing import check_sink, check_source
 
 
@@ -165,7 +165,7 @@ def test_the_sink_conforms(kinesis):
 
 
 def test_partial_failures_keep_the_order_of_each_key_and_repeat_nothing(kinesis, monkeypatch):
-    monkeypatch.setattr("rainband.sinks.kinesis.PAUSES_S", (0, 0, 0))
+    monkeypatch.setattr("rainband.connectors.kinesis.sink.PAUSES_S", (0, 0, 0))
     name, random = kinesis.create(2), Random(1)
     rows = [(number, number % 7) for number in range(70)]
     sink = prepared_sink(kinesis, name, key=["text"])
@@ -210,7 +210,7 @@ def test_mistakes_are_named(kinesis):
 
 
 def test_a_raised_size_limit_is_learned_before_a_row_is_rejected(kinesis, monkeypatch):
-    monkeypatch.setattr("rainband.connections.freshness.FRESH_S", 0)
+    monkeypatch.setattr("rainband.connectors.freshness.FRESH_S", 0)
     name, summary = kinesis.create(), {"MaxRecordSizeInKiB": 1}
     sink, rows = prepared_sink(kinesis, name), [(1, "x" * 2000)]
     monkeypatch.setattr(sink.stream, "describe", lambda: summary)

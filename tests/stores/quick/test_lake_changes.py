@@ -17,8 +17,8 @@ from pyiceberg.types import StringType
 from kit.lakes import Delta, Iceberg, Task
 from rainband import RainbandError, UsageError
 from rainband.cli.commands.staged import staged_command
-from rainband.sinks.lake import columns, iceberg, iceberg_snapshots
-from rainband.sinks.lake.table import CREATED
+from rainband.connectors.lake.sink import columns, iceberg, iceberg_snapshots
+from rainband.connectors.lake.sink.table import CREATED
 
 LOCAL = datetime(2026, 3, 1, 12)
 

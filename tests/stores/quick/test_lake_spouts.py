@@ -15,15 +15,15 @@ from kit.connectors import QUICK, check_query, reading, until
 from kit.lakes import Delta, Iceberg
 from kit.reading import keeping, kept, read
 from rainband import LocalCluster, Tumbling, UsageError, complete_topology
-from rainband.editor.previews import Previewer
-from rainband.editor.records import PreviewOrder
+from rainband.connectors.lake.source import changes, delta
 from rainband.sources import DeltaSpout
 from rainband.sources.contract import Impasse
-from rainband.sources.lake import changes, delta
 from rainband.sql import Query
 from rainband.streams import StreamBuilder
 from rainband.testing import check_source
 from rainband.topology.secrets import Secrets
+from rainband.ui.editor.previews.previewer import Previewer
+from rainband.ui.editor.records import PreviewOrder
 
 ORDERS = arrow.schema({"id": arrow.int64(), "cents": arrow.int64()})
 NOON = datetime(2026, 3, 1, 12, tzinfo=UTC)

@@ -21,8 +21,8 @@ from kit.connectors import QUICK, until
 from kit.lakes import Delta, Iceberg, Task, serving_bucket
 from kit.queries import append
 from rainband import LocalCluster, UsageError, run_bolt
+from rainband.connectors.lake.sink import delta, iceberg
 from rainband.sinks import DeltaSink, IcebergSink
-from rainband.sinks.lake import delta, iceberg
 from rainband.sql import Query
 from rainband.streams import StreamBuilder
 from rainband.testing import check_sink

@@ -8,7 +8,7 @@ import pytest
 
 from rainband.cli.options import seeds_of
 from rainband.cli.recall import Here, recall, remembered
-from rainband.config.settings import Config
+from rainband.core.config.settings import Config
 
 FIRST, SECOND = Here("127.0.0.1:7000", "/first"), Here("127.0.0.1:7001", "/second")
 

@@ -1,7 +1,7 @@
 """A deploy keeps the settings that say where state is stored, and lists those that it changes."""
 
 from rainband import LocalCluster, State, StatefulBolt, TopologyBuilder
-from rainband.client.kept_settings import changed_settings, kept_settings
+from rainband.client.deploys.kept_settings import changed_settings, kept_settings
 from rainband.sources import IterableSpout
 from rainband.topology.plan import Plan
 

@@ -16,8 +16,8 @@ import pytest
 from rainband import LocalCluster, Spout, State, TopologyBuilder, Tumbling, WindowedBolt
 from rainband.cli import options
 from rainband.cli.main import run
-from rainband.client.states import StateReader
-from rainband.clock import SystemClock
+from rainband.client.monitoring.states import StateReader
+from rainband.core.clock import SystemClock
 from rainband.streams import StreamBuilder
 from rainband.ui.states import StateRoute, WantedStates
 

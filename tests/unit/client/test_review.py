@@ -7,15 +7,15 @@ from msgspec.structs import replace
 
 from kit.clusters import word_count
 from rainband import LocalCluster, Tumbling
-from rainband.checkpoints.mapping import savepoint_of_positions
 from rainband.cli import options
 from rainband.cli.main import run
-from rainband.client.key_lookup import name_key_parts
-from rainband.client.review import review_deploy
+from rainband.client.deploys.review import review_deploy
+from rainband.client.monitoring.key_lookup import name_key_parts
 from rainband.client.savepoints import UNCHANGED, Adjustments
 from rainband.nimbus.deploys.admission import apply_reshape
 from rainband.nimbus.entries import Reshape
 from rainband.records.deploys import KeptVersion, Version
+from rainband.runtime.compatibility.mapping import savepoint_of_positions
 from rainband.streams import StreamBuilder
 
 

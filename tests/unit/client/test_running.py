@@ -9,9 +9,8 @@ import pytest
 
 from kit.clusters import word_count
 from rainband.client.running import Running, describe_progress, status_text
-from rainband.clock import VirtualClock
+from rainband.core.clock import VirtualClock
 from rainband.errors import ClusterUnavailable, NotReached, RainbandError, TopologyNotFound, UsageError
-from rainband.metrics.health import crash_loop
 from rainband.records.deploys import GetVersions
 from rainband.records.heartbeats import ErrorRecord, WorkerHeartbeat, WorkerState
 from rainband.records.placement import TopologyStatus
@@ -27,6 +26,7 @@ from rainband.records.requests import (
     Response,
 )
 from rainband.records.statistics import Errors, Statistics, TopologySummary
+from rainband.runtime.health.verdict import crash_loop
 
 Answer = Callable[[float], Response]
 

@@ -6,8 +6,8 @@ import pytest
 from msgspec.structs import replace
 
 from kit.clusters import WALL
-from rainband.client import schedule
-from rainband.client.schedule import SavepointSchedule
+from rainband.client.backups import schedule
+from rainband.client.backups.schedule import SavepointSchedule
 from rainband.errors import StoreError
 from rainband.records.placement import Assignment, Executor, Placement, Slot, TopologyStatus
 from rainband.records.statistics import TopologySummary

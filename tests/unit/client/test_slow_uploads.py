@@ -3,7 +3,7 @@
 import pytest
 
 from rainband.client.blobs import PIECE_BYTES, upload
-from rainband.messaging.rpc import TIMEOUT_S
+from rainband.messaging.rpc.calls import TIMEOUT_S
 
 
 class Link:

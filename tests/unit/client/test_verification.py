@@ -6,7 +6,7 @@ import pytest
 
 from kit.parts import ReliableNumbers
 from rainband import LocalCluster, State, StatefulBolt, TopologyBuilder
-from rainband.client.verification import count_blamed_rows, only_failures, undo, watch, why_failing
+from rainband.client.deploys.verification import count_blamed_rows, only_failures, undo, watch, why_failing
 from rainband.errors import NotReached, Refused
 from rainband.records.health import Finding, Verdict
 from rainband.records.heartbeats import ErrorRecord

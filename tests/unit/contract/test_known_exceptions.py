@@ -15,11 +15,11 @@ from confluent_kafka import OFFSET_INVALID
 
 from kit.sinks import tuples
 from rainband import Batch, LocalCluster, ShellBolt, Sink, TopologyBuilder, Tumbling, Tuple
+from rainband.connectors.kafka.sink.topics import TopicRules
+from rainband.connectors.kafka.sink.transactions import TopicWriter
 from rainband.sinks import FileSink, KafkaSink, SqlSink
-from rainband.sinks.kafka.topics import TopicRules
-from rainband.sinks.kafka.transactions import TopicWriter
 from rainband.sources import FileSpout, IterableSpout
-from rainband.sql.running.transactions import COMMIT, TransactionSink
+from rainband.sql.running.operators.transactions import COMMIT, TransactionSink
 from rainband.storm.values import change_in
 from rainband.streams import StreamBuilder
 from rainband.tables import SqlTable
@@ -183,7 +183,9 @@ def test_a_kafka_sink_whose_consumer_group_is_gone(monkeypatch, previous, offset
     batch.previous = previous
     monkeypatch.setattr(TopicWriter, "_connect", lambda writer, name: setattr(writer, "number", offset))
     monkeypatch.setattr(TopicWriter, "_commit", lambda writer, _, __, number, *rest: setattr(writer, "number", number))
-    monkeypatch.setattr("rainband.sinks.kafka.transactions.describe_topics", lambda *_: {"orders": TopicRules()})
+    monkeypatch.setattr(
+        "rainband.connectors.kafka.sink.transactions.describe_topics", lambda *_: {"orders": TopicRules()}
+    )
     sink = KafkaSink("orders", servers="unused")
     sink.prepare(context_with(notices))
     for _ in range(2):

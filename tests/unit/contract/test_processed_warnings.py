@@ -9,9 +9,9 @@ from kit.spool import Journal, SeekingSpool, Spool, Store, Work, chain
 from rainband import LocalCluster, Tumbling
 from rainband.cli.submitting.guarantees import report_guarantee
 from rainband.cli.text.output import DeployOutput
-from rainband.client.previews import review_submit
+from rainband.client.deploys.previews import review_submit
+from rainband.client.deploys.unacked_rows import describe_repeats
 from rainband.client.savepoints import UNCHANGED
-from rainband.client.unacked_rows import describe_repeats
 from rainband.records.checkpoints import Checkpoint, CheckpointPart
 from rainband.records.statistics import Statistics, TaskStatistics
 from rainband.sources import IterableSpout

@@ -18,10 +18,10 @@ from rainband import (
     run_bolt,
 )
 from rainband.local import engine
-from rainband.metrics.bad_rows import lateness_advice
 from rainband.nimbus.reporting.tallies import waiting_from
+from rainband.runtime.health.bad_rows import lateness_advice
 from rainband.sources import IterableSpout, PushSource
-from rainband.worker.surroundings import Surroundings
+from rainband.worker.host_interface import Surroundings
 
 FIELDS = ["key", "at"]
 

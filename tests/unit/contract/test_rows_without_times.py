@@ -3,7 +3,7 @@
 import pytest
 
 from rainband import Bolt, CustomGrouping, LocalCluster, ReliableSpout, TopologyBuilder, Tumbling, WindowedBolt
-from rainband.clock import VirtualClock
+from rainband.core.clock import VirtualClock
 from rainband.sources import IterableSpout, PushSource
 from rainband.worker.flow.spout_turns import EmitClock
 

@@ -5,8 +5,8 @@ from random import Random
 import pytest
 
 from rainband import JoinBolt, LocalCluster, ReliableSpout, State, StatefulBolt, TopologyBuilder, Tumbling, WindowedBolt
-from rainband.state.tables import Call, ValueTable
-from rainband.watermarks import progress
+from rainband.state.backend.tables import Call, ValueTable
+from rainband.worker.watermarks import progress
 
 
 class Fed(ReliableSpout):

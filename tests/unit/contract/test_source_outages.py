@@ -11,8 +11,8 @@ import pytest
 from rainband import InvalidTopology, LocalCluster, ReliableSpout, Spout, Tumbling
 from rainband.sources import IterableSpout, Reader, Source, SourceSpout
 from rainband.streams import StreamBuilder
-from rainband.topology.source_traits import SourceTraits
-from rainband.watermarks.progress import LEAD_ROWS_MAX
+from rainband.topology.traits.source_traits import SourceTraits
+from rainband.worker.watermarks.progress import LEAD_ROWS_MAX
 
 CONFIG = {"topology.spout.wait.ms": 500, "topology.checkpoint.interval.secs": 10}
 IDLE_S = 4
@@ -221,7 +221,7 @@ def test_a_plain_spout_pauses_only_in_a_backfill(age_s, pauses):
 @pytest.mark.slow
 @pytest.mark.parametrize(("source", "pauses"), [(LiveMeter, False), (Meter, True)])
 def test_a_source_that_would_lose_its_rows_goes_on_while_a_table_is_down(monkeypatch, source, pauses):
-    monkeypatch.setattr("rainband.worker.bolts.side_inputs.KEPT_MAX", 10)
+    monkeypatch.setattr("rainband.worker.bolts.timers.side_inputs.KEPT_MAX", 10)
     builder = StreamBuilder("plant", CONFIG)
     table = builder.source(ReliableGateway("reports"), name="north").key_by("at")
     builder.source(metered(source()), name="south").key_by("at").latest_join(table).to("show", lambda pair: None)

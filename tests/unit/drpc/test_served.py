@@ -19,8 +19,8 @@ from rainband import (
     drive_topology,
 )
 from rainband.cli.text.output import DeployOutput
-from rainband.client.deploys import log
-from rainband.client.review import review_deploy
+from rainband.client.deploys.review import review_deploy
+from rainband.client.deploys.steps import log
 from rainband.client.savepoints import Adjustments
 from rainband.drpc import serve
 from rainband.records.checkpoints import Checkpoint

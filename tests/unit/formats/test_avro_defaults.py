@@ -9,9 +9,9 @@ from uuid import UUID
 import pytest
 
 from kit.registry import Registry
+from rainband.connectors.pulsar.schemas import make_converter
 from rainband.formats import Avro, Decoder, Fields
-from rainband.formats.avro_defaults import parse_reader_schema
-from rainband.formats.pulsar_schemas import make_converter
+from rainband.formats.schema.avro_defaults import parse_reader_schema
 
 fastavro = pytest.importorskip("fastavro")
 

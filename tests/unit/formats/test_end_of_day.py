@@ -5,8 +5,8 @@ from datetime import time
 import pytest
 import sqlalchemy
 
-from rainband.formats.spelling import Spelling, time_of_day
-from rainband.sinks.sql.columns import TimeColumn
+from rainband.connectors.database.sink.columns import TimeColumn
+from rainband.formats.locale_parsing import Spelling, time_of_day
 
 
 @pytest.mark.parametrize("text", ["24:00", "24:00:00", " 24:00:00.000 ", "T2400", "24:00+01:00"])

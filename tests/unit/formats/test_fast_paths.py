@@ -17,11 +17,11 @@ import pydantic
 import pytest
 
 from rainband import EventTime
+from rainband.connectors.files.source.parquet import values_of
 from rainband.formats import Avro, Decoder, Fields, Json, Spelling
-from rainband.formats.avro_schema import AvroSchema
 from rainband.formats.fields import ConvertedFields, attempt
-from rainband.formats.schemas import avro_file, merge_avro
-from rainband.sources.files.parquet import values_of
+from rainband.formats.schema.avro_schema import AvroSchema
+from rainband.formats.schema.codecs import avro_file, merge_avro
 
 pytestmark = pytest.mark.slow
 

@@ -7,8 +7,8 @@ import pytest
 from pydantic import AliasPath, BaseModel, Field
 
 from rainband.formats import Decoder, Fields
-from rainband.formats import model_runs as runs
 from rainband.formats.fields import ConvertedFields, find_needs, with_remainders
+from rainband.formats.models import runs
 from rainband.formats.source_options import Needs
 
 

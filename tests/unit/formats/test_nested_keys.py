@@ -7,7 +7,8 @@ from datetime import UTC, datetime
 import pytest
 from pydantic import AliasChoices, BaseModel, ConfigDict, Field, model_validator
 
-from rainband.formats import Decoder, Fields, Json, nested_keys
+from rainband.formats import Decoder, Fields, Json
+from rainband.formats.json import nested_keys
 
 
 @dataclass

@@ -19,10 +19,10 @@ from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 
 from kit.registry import Registry
 from kit.registry_contract import record
+from rainband.connectors.kafka.source.messages import Messages
 from rainband.formats import Avro, Decoder, Fields, Json, Protobuf
 from rainband.formats.frames import KEY, in_topic
-from rainband.formats.registered import registered_parser
-from rainband.sources.kafka.messages import Messages
+from rainband.formats.schema.registry_reading import registered_parser
 
 pytestmark = pytest.mark.slow
 

@@ -10,7 +10,7 @@ from kit.registry import Registry
 from kit.registry_contract import RegistryContract, record, register
 from kit.sinks import tuples
 from rainband import UsageError
-from rainband.connections import freshness
+from rainband.connectors import freshness
 from rainband.formats import Avro, Decoder, Fields, MessageEncoder
 
 pytestmark = pytest.mark.slow

@@ -14,7 +14,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from kit.sinks import tuples
 from rainband.formats import Avro, MessageEncoder, Protobuf
-from rainband.formats.schemas import message_parser
+from rainband.formats.schema.codecs import message_parser
 
 Field = descriptor_pb2.FieldDescriptorProto
 NOON = datetime(2026, 3, 2, 12, tzinfo=UTC)

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from rainband import LocalCluster, State, StatefulBolt, TopologyBuilder, UsageError, read_state
-from rainband.checkpoints import file_chain
 from rainband.cli import main
+from rainband.runtime.checkpoints import file_chain
 from rainband.sources import IterableSpout
 from rainband.streams import StreamBuilder
 

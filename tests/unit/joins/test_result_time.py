@@ -7,9 +7,9 @@ from random import Random
 import pytest
 
 from rainband import InvalidTopology, JoinBolt, State, Tumbling, drive_topology
-from rainband.checkpoints.mapping import savepoint_of_positions
-from rainband.client.review import review_deploy
+from rainband.client.deploys.review import review_deploy
 from rainband.client.savepoints import Adjustments
+from rainband.runtime.compatibility.mapping import savepoint_of_positions
 from rainband.sinks import PrintSink
 from rainband.sources import IterableSpout
 from rainband.streams import StreamBuilder, run_stream

@@ -11,7 +11,7 @@ from rainband.sinks import PrintSink
 from rainband.sources import KafkaSpout, PostgresChanges
 from rainband.sql import Query
 from rainband.streams import StreamBuilder
-from rainband.topology import stateful
+from rainband.topology.traits import stateful
 
 SCRIPT = """
     CREATE TABLE prices (item TEXT, since TIMESTAMPTZ, cents INT, PRIMARY KEY (item, since),

@@ -10,10 +10,10 @@ import pytest
 
 from kit.pieces import tiny_pieces
 from rainband import ListState, LocalCluster, MapState, ReliableSpout, State, StatefulBolt, TopologyBuilder
-from rainband.checkpoints.database_tables import DatabaseTable
 from rainband.errors import Refused
 from rainband.local import engine
-from rainband.worker.checkpointing.savepoints import check_savepoint
+from rainband.runtime.checkpoints.disk.database_tables import DatabaseTable
+from rainband.worker.checkpointing.restore.savepoints import check_savepoint
 
 IMPORTS = "import attrs, msgspec, pydantic, typing\nfrom dataclasses import *\nfrom enum import *\n"
 HEADS = {

@@ -3,13 +3,13 @@
 import pytest
 
 from rainband import LocalCluster, ReliableSpout, State, StatefulBolt, TopologyBuilder
-from rainband.checkpoints import file_chain
-from rainband.checkpoints.files import MemoryStateFiles
 from rainband.client import drains
 from rainband.errors import Refused, StoreError
 from rainband.nimbus.checkpointing import savepoints
 from rainband.nimbus.deploys import early_copies
 from rainband.records.drains import Drain
+from rainband.runtime.checkpoints import file_chain
+from rainband.runtime.checkpoints.files import MemoryStateFiles
 from rainband.sources import IterableSpout
 
 KEYS = 20

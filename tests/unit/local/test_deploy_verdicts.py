@@ -8,8 +8,8 @@ import pytest
 from rainband import Bolt, Last, LocalCluster, ReliableSpout, Sink, State, TopologyBuilder, Tumbling, WindowedBolt
 from rainband.cli.submitting.deploy_checks import point_to_rollback, report_passed, roll_back
 from rainband.cli.submitting.guarantees import report_guarantee
-from rainband.client.verification import watch
-from rainband.metrics import new_errors
+from rainband.client.deploys.verification import watch
+from rainband.runtime.health import new_errors
 from rainband.streams import StreamBuilder
 
 pytestmark = pytest.mark.slow

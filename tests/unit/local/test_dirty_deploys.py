@@ -9,7 +9,7 @@ from kit.background import SOURCE, STEP, WINDOW, add_dirty_job
 from rainband import LocalCluster, Sliding, TopologyBuilder
 from rainband.cli.commands.dead_letters import advise_on_stored
 from rainband.cli.submitting.deploy_checks import point_to_rollback, report_passed, roll_back
-from rainband.client.verification import collect_shares, watch
+from rainband.client.deploys.verification import collect_shares, watch
 from rainband.sinks import PrintSink
 from rainband.sources import FileSpout, IterableSpout
 from rainband.sql import Query

@@ -2,7 +2,7 @@
 
 import pytest
 
-from rainband.local.ending import Ending, EndingAction, EndingPhase, Observation
+from rainband.local.ending.machine import Ending, EndingAction, EndingPhase, Observation
 
 PAUSE, HURRY, COMMIT = EndingAction
 

@@ -8,7 +8,7 @@ import pytest
 from rainband import Bolt, LocalCluster, ReliableSpout, Spout, State, StatefulBolt, TopologyBuilder
 from rainband.cli import options
 from rainband.cli.main import run
-from rainband.client.verification import undo
+from rainband.client.deploys.verification import undo
 from rainband.errors import NotReached, Refused, TopologyExists, TopologyNotFound
 from rainband.nimbus.deploys.killed import KEPT_S
 from rainband.records.requests import ListTopologies, Submit

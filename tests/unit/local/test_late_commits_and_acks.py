@@ -10,7 +10,7 @@ from rainband import Bolt, FailTuple, LocalCluster, ManualBolt, Sink, Spout, Top
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.requests import Kill
 from rainband.sources import Reader, Source, SourceSpout, partitions
-from rainband.topology.source_traits import SourceTraits
+from rainband.topology.traits.source_traits import SourceTraits
 from rainband.worker.spouts import late_acks
 from rainband.worker.trees import finished_rows
 

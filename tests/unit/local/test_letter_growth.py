@@ -4,7 +4,7 @@ import pytest
 
 from rainband import Bolt, LocalCluster, ReliableSpout, State, StatefulBolt, TopologyBuilder
 from rainband.cli.submitting.deploy_checks import report_passed
-from rainband.client.verification import find_letter_growth
+from rainband.client.deploys.verification import find_letter_growth
 from rainband.records.statistics import ComponentStatistics, Statistics
 from rainband.sql import Query
 

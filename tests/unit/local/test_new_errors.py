@@ -10,11 +10,11 @@ from kit.background import only_clean
 from rainband import Bolt, LocalCluster, ReliableSpout, State, StatefulBolt, TopologyBuilder
 from rainband.cli.commands.dead_letters import lines
 from rainband.cli.submitting.deploy_checks import point_to_rollback, report_passed
-from rainband.client.verification import watch
-from rainband.metrics import new_errors
-from rainband.metrics.causes import pattern_of
+from rainband.client.deploys.verification import watch
 from rainband.records.heartbeats import ErrorRecord
 from rainband.records.letters import AskLetters
+from rainband.runtime.health import new_errors
+from rainband.runtime.health.error_causes import pattern_of
 from rainband.worker.reporting import letter_answers
 
 

@@ -7,8 +7,8 @@ import pytest
 
 from rainband import Bolt, LocalCluster, Sink, Spout, TopologyBuilder
 from rainband.cli.commands.probe import lines
+from rainband.runtime.health.probes import PATHS_MAX, paths_of
 from rainband.sources import IterableSpout
-from rainband.topology.probing import PATHS_MAX, paths_of
 from rainband.ui.prometheus import of_topology
 
 

@@ -6,11 +6,11 @@ from types import SimpleNamespace
 import pytest
 
 from rainband import Bolt, LocalCluster, ReliableSpout, State, TopologyBuilder, Tumbling, WindowedBolt
-from rainband.metrics.new_errors import Blame
-from rainband.metrics.next_step import choose_next_step
 from rainband.nimbus.deploys.window_repair import has_stored_rows
 from rainband.records.heartbeats import ErrorRecord, TaskCount
 from rainband.records.statistics import ComponentStatistics
+from rainband.runtime.health.new_errors import Blame
+from rainband.runtime.health.next_step import choose_next_step
 
 LOG = []
 DAY = 86_400

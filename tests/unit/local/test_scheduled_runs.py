@@ -10,13 +10,13 @@ import pytest
 from kit.refusals import refusals_of
 from kit.restless import restless
 from rainband import Last, ListState, LocalCluster, Sessions, Sliding, StatefulBolt, TopologyBuilder, Tumbling
-from rainband.config.options import KEEP_OPEN
-from rainband.metrics.open_results import describe_open_results
+from rainband.core.config.options import KEEP_OPEN
+from rainband.runtime.health.open_results import describe_open_results
 from rainband.sinks import FileSink
 from rainband.sources import FileSpout, IterableSpout
 from rainband.sql import Query
 from rainband.streams import StreamBuilder
-from rainband.topology.source_traits import SourceTraits
+from rainband.topology.traits.source_traits import SourceTraits
 
 NIGHTS = (130, 130, 275, 400)  # the time up to which the sources have rows. The second night brings none
 
@@ -165,7 +165,7 @@ def test_time_stands_still_after_a_run_which_counts_the_windows_that_wait(tmp_pa
 
 
 def test_the_number_of_windows_is_that_after_the_backlog(tmp_path, monkeypatch):
-    monkeypatch.setattr("rainband.streams.open_windows.KEYS_PER_REPORT", 1)
+    monkeypatch.setattr("rainband.streams.running.aggregation.open_windows.KEYS_PER_REPORT", 1)
     builder = StreamBuilder("shop")
     orders = read(builder, "orders", [{"user": at % 20, "at": at} for at in range(300)])
     nights = Nights(tmp_path)
@@ -183,8 +183,8 @@ def test_a_table_that_is_behind_holds_windows_open_only_if_it_is_never_idle(tmp_
 
 
 def test_a_backlog_does_not_wait_for_a_table_that_rests(tmp_path, monkeypatch):
-    monkeypatch.setattr("rainband.watermarks.progress.LEAD_ROWS_MAX", 10)
-    monkeypatch.setattr("rainband.watermarks.progress.MARK_ROWS", 5)
+    monkeypatch.setattr("rainband.worker.watermarks.progress.LEAD_ROWS_MAX", 10)
+    monkeypatch.setattr("rainband.worker.watermarks.progress.MARK_ROWS", 5)
     assert Nights(tmp_path).run(count_by_minute(range(100), [2], idle_s=inf)) == {}
 
 

@@ -6,7 +6,7 @@ from kit.careless import Feed, Rows
 from kit.chaos import PROJECT, imported
 from rainband import LocalCluster, Refused, State, StatefulBolt, TopologyBuilder, read_state
 from rainband.topology.streams import DEAD_LETTERS
-from rainband.worker.checkpointing.edited_keys import RowKeys
+from rainband.worker.checkpointing.restore.edited_keys import RowKeys
 from rainband.worker.letters.kept import decode_letter, kept_form
 from rainband.worker.letters.letter import Letter
 from rainband.worker.letters.overflow import OverflowFiles

@@ -17,7 +17,9 @@ def test_closing_waits_for_a_checkpoint_under_way(tmp_path, monkeypatch, is_dura
     files = storage._open_files(tmp_path)
     is_awaited = threading.Event()
     files._thread.submit(is_awaited.wait, 10)  # a slow disk
-    monkeypatch.setattr("rainband.checkpoints.storage.wait", lambda writes: (is_awaited.set(), futures.wait(writes)))
+    monkeypatch.setattr(
+        "rainband.runtime.checkpoints.storage.wait", lambda writes: (is_awaited.set(), futures.wait(writes))
+    )
     files.write(f"{files.root}piece", b"state")
     storage.close()
     assert (tmp_path / "piece").read_bytes() == b"state"

@@ -10,13 +10,13 @@ import pytest
 from rainband import Bolt, LocalCluster, ReliableSpout, Sink, State, TopologyBuilder, Tumbling, WindowedBolt
 from rainband.cli.commands.dead_letters import list_letters, replay_letters
 from rainband.cli.submitting.deploy_checks import point_to_rollback
-from rainband.metrics.new_errors import Blame, Deploy, fingerprints_of
 from rainband.nimbus.deploys.caused_letters import find_caused_letters
 from rainband.nimbus.deploys.window_repair import advise_repair, find_blame
 from rainband.records.heartbeats import ErrorRecord, TaskCount
 from rainband.records.tallies import Tally
+from rainband.runtime.health.new_errors import Blame, Deploy, fingerprints_of
 from rainband.sinks import PrintSink
-from rainband.topology.source_traits import SourceTraits
+from rainband.topology.traits.source_traits import SourceTraits
 
 PER_S = 12
 VIEWS = {}

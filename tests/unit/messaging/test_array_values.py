@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 from msgspec.msgpack import Ext, encode
 
 from rainband.errors import ValueRefused, WireError
-from rainband.messaging import values
-from rainband.messaging.values import check_value, decode_rows, encode_rows
+from rainband.messaging.codec import values
+from rainband.messaging.codec.values import check_value, decode_rows, encode_rows
 
 
 def there_and_back(value: object) -> Any:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from rainband.messaging.columns import columns_of, has_only_types
+from rainband.messaging.codec.columns import columns_of, has_only_types
 
 
 def test_columns_of_rows() -> None:

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rainband.errors import WireError
-from rainband.messaging import frames
+from rainband.messaging.links import frames
 
 numbers = st.integers(0, frames.ID_MAX)
 kinds = st.sampled_from([frames.HELLO, frames.BATCH, frames.RECEIPT, frames.RESEND, frames.PROBE, frames.PEER_DIED])

@@ -17,8 +17,8 @@ from hypothesis import strategies as st
 from msgspec.msgpack import Ext, encode
 
 from rainband.errors import WireError
-from rainband.messaging import value_types, values
-from rainband.messaging.values import decode_rows, encode_rows
+from rainband.messaging.codec import value_types, values
+from rainband.messaging.codec.values import decode_rows, encode_rows
 
 
 class Colour(Enum):
@@ -102,8 +102,8 @@ def test_a_record_must_fit_its_class() -> None:
 
 BUNDLED = """
 import sys
-from rainband.messaging.value_types import trust_code
-from rainband.messaging.values import decode_rows
+from rainband.messaging.codec.value_types import trust_code
+from rainband.messaging.codec.values import decode_rows
 sys.path.insert(0, sys.argv[1])
 if sys.argv[2] == "trusted":
     trust_code(sys.argv[1])

@@ -18,7 +18,7 @@ from dateutil import tz
 from rainband import State, StatefulBolt, ValueRefused, run_bolt, stable_hash
 from rainband.formats import text_of
 from rainband.groupings.hashing import plain_key
-from rainband.messaging.values import check_value, decode_rows, encode_rows
+from rainband.messaging.codec.values import check_value, decode_rows, encode_rows
 
 
 def sent(value):

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rainband.messaging.link_peer import TRANSITIONS, PeerAtAddress, PeerEvent, PeerState
+from rainband.messaging.links.peer import TRANSITIONS, PeerAtAddress, PeerEvent, PeerState
 
 
 @pytest.mark.parametrize("state", PeerState)

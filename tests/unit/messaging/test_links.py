@@ -9,13 +9,13 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from rainband.messaging import frames
-from rainband.messaging.frames import ACKS, CONTROL, CREDIT, DATA, FRAME_BYTES_MAX
-from rainband.messaging.link import PROBE_S_MAX
-from rainband.messaging.link_peer import HELLO_S_MAX
-from rainband.messaging.link_receiver import RECEIPT_FRAMES, RECEIPT_S
-from rainband.messaging.links import FENCED_MAX, LINKS_MAX, FencedByPeer, Links, PeerLost, PeerReplaced
-from rainband.messaging.memory_network import MemoryHub, MemoryNetwork
+from rainband.messaging.links import frames
+from rainband.messaging.links.frames import ACKS, CONTROL, CREDIT, DATA, FRAME_BYTES_MAX
+from rainband.messaging.links.link import PROBE_S_MAX
+from rainband.messaging.links.memory_network import MemoryHub, MemoryNetwork
+from rainband.messaging.links.peer import HELLO_S_MAX
+from rainband.messaging.links.pool import FENCED_MAX, LINKS_MAX, FencedByPeer, Links, PeerLost, PeerReplaced
+from rainband.messaging.links.receiver import RECEIPT_FRAMES, RECEIPT_S
 
 A, B, C = "a:1", "b:2", "c:3"
 TOPOLOGY = 5

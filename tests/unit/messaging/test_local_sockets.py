@@ -10,10 +10,10 @@ import pytest
 import zmq
 
 from rainband.errors import NotAllowed
-from rainband.messaging import local_sockets
 from rainband.messaging.keys import Keys
-from rainband.messaging.local_sockets import LocalSockets
-from rainband.messaging.network import ZmqNetwork
+from rainband.messaging.links.network import ZmqNetwork
+from rainband.messaging.zeromq import local_sockets
+from rainband.messaging.zeromq.local_sockets import LocalSockets
 
 TRIES = 10_000
 MACOS_PATH_BYTES = 103

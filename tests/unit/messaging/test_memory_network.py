@@ -5,7 +5,7 @@ from __future__ import annotations
 from queue import SimpleQueue
 from threading import Thread
 
-from rainband.messaging.memory_network import MemoryHub
+from rainband.messaging.links.memory_network import MemoryHub
 
 
 def test_frames_arrive_at_once_in_order() -> None:

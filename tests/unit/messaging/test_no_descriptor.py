@@ -11,7 +11,7 @@ from kit.descriptors import without_descriptors
 from kit.keys import LOCAL_KEYS
 from rainband.errors import Refused
 from rainband.messaging.keys import Keys
-from rainband.messaging.network import ZmqNetwork
+from rainband.messaging.links.network import ZmqNetwork
 
 NOBODY = "127.0.0.1:9"
 

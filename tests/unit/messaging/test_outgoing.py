@@ -5,9 +5,9 @@ from types import SimpleNamespace
 import pytest
 import zmq
 
-from rainband.clock import VirtualClock
-from rainband.messaging.outgoing import CONFIRM_S, IDLE_S, REFRESH_S, RETRY_S, OutgoingSockets
-from rainband.messaging.resolver import HostName
+from rainband.core.clock import VirtualClock
+from rainband.messaging.zeromq.outgoing import CONFIRM_S, IDLE_S, REFRESH_S, RETRY_S, OutgoingSockets
+from rainband.messaging.zeromq.resolver import HostName
 
 NAME = "peer:9"
 PATIENCE_S = 5.0

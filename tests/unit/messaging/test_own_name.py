@@ -4,9 +4,9 @@ import errno
 
 import pytest
 
-from rainband.messaging import own_address
-from rainband.messaging.own_address import OwnName, find_bind_error
-from rainband.messaging.resolver import Resolver, get_resolver
+from rainband.messaging.zeromq import own_address
+from rainband.messaging.zeromq.own_address import OwnName, find_bind_error
+from rainband.messaging.zeromq.resolver import Resolver, get_resolver
 from rainband.supervisor import own_address as choosing
 
 OLD = "192.0.2.2"

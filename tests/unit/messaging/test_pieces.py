@@ -4,7 +4,7 @@ import numpy
 import pyarrow
 import pytest
 
-from rainband.messaging.values import encode_large_rows, encode_rows
+from rainband.messaging.codec.values import encode_large_rows, encode_rows
 
 LONG = bytes(range(256)) * 256
 VALUES = [LONG, LONG[1:], b"", [LONG], (LONG,), "\ud83d", 1 << 70, numpy.arange(9000), pyarrow.table({"a": [LONG]})]

@@ -14,13 +14,14 @@ import zmq
 
 from kit.keys import LOCAL_KEYS
 from rainband.errors import Refused
-from rainband.host import control
-from rainband.host.control import ControlLink, ControlServer
-from rainband.messaging import frames, network, rpc
-from rainband.messaging import sockets as sockets_module
-from rainband.messaging.network import ZmqNetwork
-from rainband.messaging.rpc import RpcClient, RpcServer
-from rainband.messaging.sockets import ENCRYPTION_BYTES, Socket, cannot_listen, libzmq
+from rainband.messaging.links import frames, network
+from rainband.messaging.links.network import ZmqNetwork
+from rainband.messaging.rpc import calls as rpc
+from rainband.messaging.rpc.calls import RpcClient, RpcServer
+from rainband.messaging.zeromq import sockets as sockets_module
+from rainband.messaging.zeromq.sockets import ENCRYPTION_BYTES, Socket, cannot_listen, libzmq
+from rainband.runtime.host import control
+from rainband.runtime.host.control import ControlLink, ControlServer
 
 NOBODY = "127.0.0.1:9"
 ROUTERS = ["Nimbus", "supervisor"]

@@ -7,7 +7,7 @@ import pytest
 
 from rainband import LocalCluster, Tuple
 from rainband.errors import WireError
-from rainband.messaging.wrapped_rows import read_template, template_of
+from rainband.messaging.codec.wrapped_rows import read_template, template_of
 from rainband.sources import IterableSpout
 from rainband.streams import StreamBuilder
 from rainband.streams.elements import Top, packed

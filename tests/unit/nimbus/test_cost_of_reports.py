@@ -5,9 +5,9 @@ import sys
 import pytest
 
 from kit.clusters import beat, heartbeat, word_count
-from rainband.cluster.blobs import MemoryBlobs
-from rainband.cluster.memory_store import MemoryStore
 from rainband.nimbus.core import NimbusCore
+from rainband.nimbus.store.blobs import MemoryBlobs
+from rainband.nimbus.store.memory_store import MemoryStore
 from rainband.records.checkpoints import CheckpointPart
 from rainband.records.heartbeats import TaskCount
 from rainband.records.requests import Done, GetCheckpoints, Submit

@@ -20,9 +20,9 @@ from pathlib import Path
 import pytest
 
 from kit.clusters import WALL, host_of, word_count
-from rainband.cluster.blobs import MemoryBlobs
-from rainband.cluster.memory_store import MemoryStore
 from rainband.nimbus.core import NimbusCore
+from rainband.nimbus.store.blobs import MemoryBlobs
+from rainband.nimbus.store.memory_store import MemoryStore
 from rainband.records.heartbeats import HeartbeatReply, SupervisorHeartbeat, WorkerHeartbeat, WorkerState
 from rainband.records.placement import Assignment, TopologyStatus
 from rainband.records.requests import (

@@ -7,7 +7,7 @@ import pytest
 from rainband import complete_topology
 from rainband.errors import InvalidTopology
 from rainband.packaging import userfile
-from rainband.packaging.left_behind import modules_left_behind, recording_imports
+from rainband.packaging.unimported_modules import modules_left_behind, recording_imports
 
 FILES = {
     "pay/__init__.py": "",

@@ -28,7 +28,7 @@ from rainband.aggregates import Sum
 from rainband.sinks import DeltaSink, FileSink, KafkaSink, PrintSink, SqlSink
 from rainband.streams import StreamBuilder
 from rainband.topology.rules.delivery import delivery_of
-from rainband.worker.batches.early_writes import UNCONFIRMED_MAX_S, EarlyWrites
+from rainband.worker.bolts.sinks.early_writes import UNCONFIRMED_MAX_S, EarlyWrites
 
 DELIVERY = "topology.sink.delivery"
 EARLY = {DELIVERY: "at-least-once"}

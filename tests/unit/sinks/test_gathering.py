@@ -9,14 +9,14 @@ import pytest
 from msgspec import UNSET
 
 from rainband import LocalCluster, TopologyBuilder, Tuple
-from rainband.checkpoints.files import INPUTS, encode_record, read_chain
-from rainband.checkpoints.pieces import END
-from rainband.messaging.other_fields import with_other_fields
+from rainband.messaging.codec.other_fields import with_other_fields
+from rainband.runtime.checkpoints.files import INPUTS, encode_record, read_chain
+from rainband.runtime.checkpoints.pieces import END
 from rainband.sinks import SqlSink
 from rainband.sources import IterableSpout
 from rainband.state.inputs import inputs_of
 from rainband.topology.tuples import Source, make_tuple
-from rainband.worker.batches.gathering import PACK_AT_ONCE, Gathering
+from rainband.worker.bolts.sinks.gathering import PACK_AT_ONCE, Gathering
 
 COUNTS, NAMES = Source("a", "default", 1, ("key", "n"), 1), Source("b", "default", 2, ("name", "key"), 2)
 MANY = [Tuple((n % 2, n), COUNTS) for n in range(PACK_AT_ONCE)]

@@ -9,7 +9,7 @@ from rainband import Batch, FailTuple, LocalCluster, Tuple
 from rainband.formats import Json, MessageEncoder
 from rainband.sinks import FileSink, KafkaSink, KinesisSink, NatsSink, SqsSink
 from rainband.streams import StreamBuilder
-from rainband.topology.whole_rows import WHOLE_ROW, refitted, spread_out
+from rainband.topology.rows.whole_rows import WHOLE_ROW, refitted, spread_out
 
 REASON = "the sink needs the column 'shop', but the row has only ['n']"
 
@@ -109,7 +109,7 @@ def assert_first_is_rejected(sink, tups):
 def test_kafka_rejects_a_restored_row_without_its_key_header_or_topic(monkeypatch, options):
     writer = SimpleNamespace(writer="out", write=lambda tups, batch, encode: encode(tups))
     for name in "transactions.TopicWriter", "direct.DirectWriter":
-        monkeypatch.setattr(f"rainband.sinks.kafka.{name}", lambda *given: writer)
+        monkeypatch.setattr(f"rainband.connectors.kafka.sink.{name}", lambda *given: writer)
     sink = KafkaSink("out", servers="127.0.0.1:9", **options)
     sink.prepare(SimpleNamespace())
     assert_first_is_rejected(sink, restored_rows())

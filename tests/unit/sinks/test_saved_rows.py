@@ -10,8 +10,8 @@ from uuid import UUID
 import pytest
 
 from kit.odd_values import draw_column
-from rainband.checkpoints.files import SINK, encode_record, read_chain
-from rainband.checkpoints.pieces import END
+from rainband.runtime.checkpoints.files import SINK, encode_record, read_chain
+from rainband.runtime.checkpoints.pieces import END
 from rainband.state.packed_lists import ROWS_AT_ONCE, pack_list
 from rainband.state.pickles import dumps
 

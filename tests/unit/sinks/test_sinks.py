@@ -31,7 +31,7 @@ from rainband import (
     run_bolt,
 )
 from rainband.sinks import FileSink, SqlSink
-from rainband.worker.bolts import sinks
+from rainband.worker.bolts.sinks import processor as sinks
 
 ROWS = 2000
 

@@ -9,8 +9,8 @@ import pytest
 from kit.sinks import tuples
 from rainband import Batch, FailTuple, LocalCluster, ReliableSpout, Sink, TopologyBuilder
 from rainband.sinks import HttpSink, SqlSink
-from rainband.worker.batches.gathering import PACK_AT_ONCE, Gathering
-from rainband.worker.bolts import sinks
+from rainband.worker.bolts.sinks import processor as sinks
+from rainband.worker.bolts.sinks.gathering import PACK_AT_ONCE, Gathering
 
 WRITE_S, ROWS = 4, 150
 WRITES = []  # the time at which each has ended, and its rows

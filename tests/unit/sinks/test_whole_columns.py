@@ -13,14 +13,15 @@ from sqlalchemy.dialects import mysql
 
 from kit.odd_values import draw_column
 from rainband import run_bolt
-from rainband.formats import Csv, Json, Parquet, json_value, json_writing
-from rainband.formats.csv_writing import CsvWriter
-from rainband.messaging.columns import types_of
+from rainband.connectors.database.sink.columns import Column
+from rainband.connectors.database.sink.mariadb import MariaTable
+from rainband.connectors.database.sink.postgres import PostgresTable
+from rainband.connectors.database.sink.sqlite import SqliteTable
+from rainband.formats import Csv, Json, Parquet, json_value
+from rainband.formats.csv.writing import CsvWriter
+from rainband.formats.json import writing as json_writing
+from rainband.messaging.codec.columns import types_of
 from rainband.sinks import FileSink, SqlSink
-from rainband.sinks.sql.columns import Column
-from rainband.sinks.sql.mariadb import MariaTable
-from rainband.sinks.sql.postgres import PostgresTable
-from rainband.sinks.sql.sqlite import SqliteTable
 
 COLUMNS = [draw_column(Random(seed), 3) for seed in range(400)]
 SQL_TYPES = [
@@ -70,7 +71,7 @@ def test_json_values(times):
 @pytest.mark.slow
 def test_arrow_arrays(monkeypatch):
     arrow = pytest.importorskip("pyarrow")
-    from rainband.formats import arrow_columns
+    from rainband.formats.arrow import columns as arrow_columns
 
     def guess_and_convert(values, stated):
         types = arrow_columns.ColumnTypes(stated)
@@ -92,7 +93,7 @@ def test_arrow_arrays(monkeypatch):
 @pytest.mark.slow
 @pytest.mark.parametrize("zone", [UTC, ZoneInfo("UTC"), timezone(timedelta(0), "Z"), ZoneInfo("Asia/Tokyo")], ids=repr)
 def test_usual_rows_are_not_converted_value_by_value(zone, tmp_path, monkeypatch):
-    arrow_columns = pytest.importorskip("rainband.formats.arrow_columns")
+    arrow_columns = pytest.importorskip("rainband.formats.arrow.columns")
     calls = []
     for owner, name in (
         (Column, "stored_value"),

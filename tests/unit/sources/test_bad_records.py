@@ -8,8 +8,8 @@ from kit import queries
 from kit.reading import keeping, kept, read
 from rainband import LocalCluster, State, Tumbling, WindowedBolt
 from rainband.sources import Block, IterableSpout, Reader, Source, SourceSpout
-from rainband.sources.probation import BAD_RECORDS_MAX, LOOKED_AT_MAX, PASSED, BadRun, Probation
-from rainband.topology.source_traits import SourceTraits
+from rainband.sources.decoding_trial import BAD_RECORDS_MAX, LOOKED_AT_MAX, PASSED, BadRun, Probation
+from rainband.topology.traits.source_traits import SourceTraits
 
 SERVER = SimpleNamespace()
 DELETION = {"n": -1, "cents": 0, "amount": 0}
@@ -215,7 +215,7 @@ def test_counts_of_earlier_releases_keep_their_meaning():
 
 
 def test_a_source_says_when_its_look_ahead_is_used_up(cluster, monkeypatch):
-    monkeypatch.setattr("rainband.sources.probation.LOOKED_AT_MAX", 200)
+    monkeypatch.setattr("rainband.sources.decoding_trial.LOOKED_AT_MAX", 200)
     running = started(cluster)
     append(cluster, records(5, 150, "amount"))
     assert "look-ahead" not in str(running.statistics().health)

@@ -6,12 +6,12 @@ import pytest
 
 from kit.reading import Keep, keeping
 from rainband import UsageError
-from rainband.checkpoints.mapping import savepoint_of_positions
 from rainband.cli.submitting.deploy_checks import print_dry_run
 from rainband.cli.submitting.guarantees import report_guarantee
 from rainband.cli.text.output import DeployOutput
-from rainband.client.review import outcomes, review_deploy, without_predecessor
+from rainband.client.deploys.review import outcomes, review_deploy, without_predecessor
 from rainband.client.savepoints import Adjustments
+from rainband.runtime.compatibility.mapping import savepoint_of_positions
 from rainband.sinks import SqlSink
 from rainband.sources import KafkaSpout, KinesisSpout, MongoChanges, MySqlChanges, PostgresChanges, RedisStreamSpout
 

@@ -16,12 +16,12 @@ from kit.items import EVENTS, message
 from kit.notes import Note
 from kit.reading import Keep, keeping, kept, read
 from rainband import Bolt, LocalCluster, UsageError, as_model, drive_topology
+from rainband.connectors.files.source.tracking import Position
 from rainband.errors import Refused
 from rainband.formats import Decoder, Fields, Json
 from rainband.formats.splitting import JsonSplitter
 from rainband.sinks import PrintSink
 from rainband.sources import FileSpout, IterableSpout, KafkaSpout, RedisStreamSpout
-from rainband.sources.files.tracking import Position
 
 A, B = message([1, 2]), message([3], "b")
 ROWS = [(1, "a"), (2, "a"), (3, "b")]

@@ -6,14 +6,14 @@ import pytest
 
 from kit.reading import keeping
 from rainband import InvalidTopology, UsageError, drive_topology
-from rainband.connections.sqs import SqsConnection
+from rainband.connectors.pubsub.sink import split_into_requests
+from rainband.connectors.sqs.connection import SqsConnection
+from rainband.connectors.sqs.source import SqsQueue, unwrap_s3, unwrap_sns
 from rainband.formats import Avro, Json
 from rainband.sinks import PubSubSink, PulsarSink, SqsSink, StompSink
 from rainband.sinks.messages import Message as Outgoing
-from rainband.sinks.pubsub import split_into_requests
 from rainband.sources import LeasedQueue, LeasedSpout, Message, PubSubSpout, PulsarSpout, SqsSpout, StompSpout
 from rainband.sources.leased.ledger import HELD_BYTES_MAX, Ledger
-from rainband.sources.sqs import SqsQueue, unwrap_s3, unwrap_sns
 from rainband.topology.rules.confirmed_rows import confirming_spouts
 from rainband.topology.rules.spout_acks import spouts_awaiting_processing
 

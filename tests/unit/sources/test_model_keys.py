@@ -12,7 +12,7 @@ from pydantic import AliasChoices, AliasPath, BaseModel, ConfigDict, Field, Priv
 
 from rainband import Spout
 from rainband.formats import Csv, Decoder, Fields, Json
-from rainband.formats.csv_rows import CsvDecoder
+from rainband.formats.csv.reading import CsvDecoder
 from rainband.sources import FileSpout, IterableSpout
 from rainband.streams import StreamBuilder, run_stream
 

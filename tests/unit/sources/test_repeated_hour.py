@@ -10,9 +10,9 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from kit.reading import keeping
 from rainband import EventTime, LocalCluster, ReliableSpout, Tumbling, complete_topology
 from rainband.formats import Avro
-from rainband.formats.exactness import check_kept
-from rainband.formats.protobuf_values import _message
-from rainband.formats.schemas import message_encoder, message_parser
+from rainband.formats.schema.codecs import message_encoder, message_parser
+from rainband.formats.schema.exactness import check_kept
+from rainband.formats.schema.protobuf_values import _message
 from rainband.sources import IterableSpout
 from rainband.sql import Query
 from rainband.streams import StreamBuilder, run_stream

@@ -8,10 +8,10 @@ import pyarrow as pa
 import pytest
 
 from rainband.sql.plan import ENTERS, LEAVES
-from rainband.sql.planning.aging import aged
 from rainband.sql.planning.binder import Binder
 from rainband.sql.planning.relations import Relation
-from rainband.sql.running.steps import Step, as_table
+from rainband.sql.planning.temporal_filters import aged
+from rainband.sql.running.execution.steps import Step, as_table
 from rainband.sql.syntax import parse
 
 CONDITIONS = [

@@ -9,7 +9,7 @@ import pytest
 
 from kit.queries import append, cluster_to_kill_in, outcome, table, topology_of
 from rainband.sql.database import connect
-from rainband.sql.running.statements import RUNS_BEFORE_KEEPING, Statement
+from rainband.sql.running.execution.statements import RUNS_BEFORE_KEEPING, Statement
 from rainband.sql.running.tables import by_bucket
 
 USUAL = """n, n::TEXT AS "a ""b"" c", n / 2, n::DECIMAL(9, 2), n::HUGEINT, n > 1, to_timestamp(n), epoch_ms(n)::DATE,

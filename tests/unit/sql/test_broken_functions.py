@@ -8,8 +8,8 @@ import pytest
 from kit.queries import cluster_to_kill_in, outcome, run, table, topology_of, written
 from rainband import RetryLater
 from rainband.sql.database import Function, connect
-from rainband.sql.running.broken_functions import FunctionWatch
-from rainband.sql.running.steps import SAMPLE_ROWS, Step, as_rows
+from rainband.sql.running.execution.broken_functions import FunctionWatch
+from rainband.sql.running.execution.steps import SAMPLE_ROWS, Step, as_rows
 
 SERVICE = SimpleNamespace()
 

@@ -6,7 +6,7 @@ import pytest
 
 from kit.arrow_json import describe_rows, make_decoder
 from rainband.formats import Csv, Fields
-from rainband.formats.csv_rows import CsvDecoder
+from rainband.formats.csv.reading import CsvDecoder
 from rainband.sources import Block
 from rainband.sql.connectors import model_of
 

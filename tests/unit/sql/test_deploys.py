@@ -3,7 +3,7 @@
 import pytest
 
 from rainband import LocalCluster, RainbandError, Refused
-from rainband.client.previews import review_submit
+from rainband.client.deploys.previews import review_submit
 from rainband.client.savepoints import Adjustments
 from rainband.sql import Query
 

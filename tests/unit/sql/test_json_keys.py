@@ -8,8 +8,8 @@ import pytest
 from rainband.formats import Json
 from rainband.sources import Block
 from rainband.sql.plan import Table
-from rainband.sql.running.decoding import TableDecoder
-from rainband.sql.running.json_keys import list_keys
+from rainband.sql.running.scan.decoding import TableDecoder
+from rainband.sql.running.scan.json_keys import list_keys
 
 OTHER_FIELDS = {
     "flat": lambda n: {"note": "x"},

@@ -7,7 +7,7 @@ import pytest
 from rainband import LocalCluster
 from rainband.sql import Query
 from rainband.sql.light_scripts import ROWS_WITH_KEYS, ROWS_WITHOUT_KEYS, choose_call_rows, is_light
-from rainband.sql.running import reading
+from rainband.sql.running.scan import spout as reading
 
 TABLES = """
 CREATE TABLE clicks (page TEXT, tags TEXT[], seen TIMESTAMP, WATERMARK FOR seen AS seen)

@@ -8,11 +8,11 @@ import pytest
 from kit.queries import bag, in_duckdb, run, table
 from rainband.sql.database import connect, typed
 from rainband.sql.plan import INPUT, Table
-from rainband.sql.running.completion import Completion
-from rainband.sql.running.map_keys import narrow_maps
-from rainband.sql.running.narrowing import MapEntries
-from rainband.sql.running.statements import FEW_ROWS
-from rainband.sql.running.steps import Step, as_rows
+from rainband.sql.running.execution.map_keys import narrow_maps
+from rainband.sql.running.execution.narrowing import MapEntries
+from rainband.sql.running.execution.statements import FEW_ROWS
+from rainband.sql.running.execution.steps import Step, as_rows
+from rainband.sql.running.scan.computed_columns import Completion
 
 COLUMNS = "id BIGINT, labels MAP(TEXT, TEXT), sizes MAP(TEXT, BIGINT)"
 KEYS = ["shop", "Shop", "till", 'it\'s "a"', "größe", "", "any"]

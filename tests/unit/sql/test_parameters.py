@@ -15,9 +15,6 @@ import pytest
 
 from rainband import UsageError, complete_topology
 from rainband.cli.targets import load_target
-from rainband.editor.flow import Flow
-from rainband.editor.previews import Previewer
-from rainband.editor.records import PreviewOrder
 from rainband.packaging.bundle import SCRIPT_PARAMETERS, build_bundle
 from rainband.sources import KafkaSpout
 from rainband.sql import Query
@@ -26,6 +23,9 @@ from rainband.sql.parameters import parse_with_values
 from rainband.sql.syntax import text as text_of
 from rainband.streams import StreamBuilder
 from rainband.topology.secrets import Secrets
+from rainband.ui.editor.flow import Flow
+from rainband.ui.editor.previews.previewer import Previewer
+from rainband.ui.editor.records import PreviewOrder
 
 JOB = """CREATE TABLE usage (customer TEXT, units INT) WITH (connector = 'file', path = $from);
 CREATE TABLE bills WITH (connector = 'file', path = 'out-' || $stage, batch_rows = $least::INT);

@@ -12,8 +12,8 @@ import pytest
 from kit.payments import FEATURES, HOUR, MINUTE, as_sql_row, check_features, make_payments, pay, sql_job
 from rainband import Refused, drive_topology, read_state, run_topology
 from rainband.sql import Query
-from rainband.sql.planning import ordering
-from rainband.sql.running import rolling
+from rainband.sql.planning.aggregation import ordering
+from rainband.sql.running.operators import rolling
 
 pytestmark = pytest.mark.slow
 SPENT = {HOUR: {"spent": ("amount", "sum")}}

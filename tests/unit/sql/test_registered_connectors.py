@@ -9,8 +9,8 @@ from kit.queries import run
 from rainband import LocalCluster, UsageError
 from rainband.connectors import Connector
 from rainband.connectors.registry import registered, usable_connectors
-from rainband.editor.connector_forms import connector_forms
 from rainband.sql import Query, QueryRefused
+from rainband.ui.editor.forms.connector_forms import connector_forms
 
 DESCRIPTIONS = """
 from rainband.connectors import Connector, Option

@@ -7,7 +7,7 @@ import pytest
 
 from rainband import RainbandError, complete_topology
 from rainband.sql import Query
-from rainband.sql.running import bad_rows
+from rainband.sql.running.execution import bad_rows
 
 TABLES = """
 CREATE TABLE t (id BIGINT, kind TEXT, v TEXT) WITH (connector = 'file', path = 't.csv');

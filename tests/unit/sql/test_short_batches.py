@@ -10,10 +10,10 @@ import pytest
 from kit.queries import cluster_to_kill_in, topology_of
 from rainband.sql.database import connect
 from rainband.sql.plan import DUE, GROUP
-from rainband.sql.running.batching import BatchTimer, stop_collecting
+from rainband.sql.running.execution.statements import RUNS_BEFORE_KEEPING
+from rainband.sql.running.execution.steps import Release
 from rainband.sql.running.run import Results
-from rainband.sql.running.statements import RUNS_BEFORE_KEEPING
-from rainband.sql.running.steps import Release
+from rainband.sql.running.scan.batching import BatchTimer, stop_collecting
 
 
 class FakeFeed:

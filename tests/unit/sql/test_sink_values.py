@@ -10,9 +10,9 @@ from kit.queries import run, table, topology_of
 from rainband import LocalCluster
 from rainband.formats import json_value, text_of
 from rainband.formats.intervals import parse_interval
-from rainband.formats.json_writing import json_lines
+from rainband.formats.json.writing import json_lines
+from rainband.messaging.codec.values import decode_rows, encode_rows
 from rainband.messaging.json_text import JsonText
-from rainband.messaging.values import decode_rows, encode_rows
 from rainband.sql.database import connect
 from rainband.sql.running.tables import TableMaker
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from rainband.checkpoints.mapping import StateMapping, savepoint_of_positions
+from rainband.runtime.compatibility.mapping import StateMapping, savepoint_of_positions
 from rainband.sql import Query, QueryRefused
 
 RENAMED = ", source_columns = {'Name': 'full_name'}"

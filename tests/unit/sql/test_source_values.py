@@ -7,7 +7,7 @@ import pyarrow.parquet
 import pytest
 
 from kit.queries import run
-from rainband.sql.running.decoding import TableDecoder
+from rainband.sql.running.scan.decoding import TableDecoder
 
 
 def read(path, columns):

@@ -12,9 +12,9 @@ from kit.changes import keyed, logged
 from kit.queries import Collect, append, bag, cluster_to_kill_in, in_duckdb, outcome, table, topology_of
 from rainband.sql import Query, QueryRefused
 from rainband.sql.planning.clauses import Copies
-from rainband.sql.planning.partner_search import PartnerSearch
+from rainband.sql.planning.joins.partner_search import PartnerSearch
 from rainband.sql.planning.planner import Planner
-from rainband.sql.running.store import Store
+from rainband.sql.running.operators.store import Store
 
 ROWS = [{"id": n, "k": f"K{n % 20}", "v": n % 20} for n in range(40)]
 STATIC_ROWS = [{"id": n, "k": f"k{n}", "v": n % 2} for n in range(20)]

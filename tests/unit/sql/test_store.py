@@ -10,8 +10,8 @@ from rainband.cli.commands.sql import LiveTable, _note
 from rainband.sql import Query
 from rainband.sql.database import connect
 from rainband.sql.plan import HASH, WEIGHT
-from rainband.sql.running import store
 from rainband.sql.running.hashing import are_lone, hashes_of, stable_order
+from rainband.sql.running.operators import store
 
 
 class OneBucket(dict):

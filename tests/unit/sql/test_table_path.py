@@ -16,9 +16,9 @@ from rainband.sinks import FileSink
 from rainband.sql import Query
 from rainband.sql.running import outlet
 from rainband.state.packed_lists import pack_list
-from rainband.topology.table_rows import TableRows, join_tables, taking_tables
+from rainband.topology.rows.table_rows import TableRows, join_tables, taking_tables
 from rainband.topology.tuples import Source, Tuple
-from rainband.worker.bolts import sinks
+from rainband.worker.bolts.sinks import processor as sinks
 
 VALUES = {
     "BIGINT": [0, -1, 2**63 - 1, -(2**63), 2**53 + 1],

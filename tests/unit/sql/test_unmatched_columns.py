@@ -9,7 +9,7 @@ import pytest
 
 from kit.queries import cluster_to_kill_in, topology_of, written
 from kit.refusals import refusals_of
-from rainband.sql.running.unmatched import find_similar
+from rainband.sql.running.scan.unmatched_columns import find_similar
 
 ORDER = {"item": "tea", "amount": 3}
 

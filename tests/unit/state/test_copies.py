@@ -8,10 +8,10 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from rainband.state.binding import bind_tables
+from rainband.state.backend.binding import bind_tables
+from rainband.state.backend.tables import Call
+from rainband.state.backend.timers import Timers
 from rainband.state.rows import rows_of
-from rainband.state.tables import Call
-from rainband.state.timers import Timers
 from rainband.topology.state import ListState, MapState, State
 
 

@@ -4,13 +4,13 @@ import pytest
 
 from rainband import State, StatefulBolt
 from rainband.cli.text.monitor_text import explanations
-from rainband.metrics.summary import component_statistics
+from rainband.core.metrics.summary import component_statistics
 from rainband.records.heartbeats import TaskCount
 from rainband.records.statistics import Statistics
-from rainband.state.binding import bind_tables
-from rainband.state.copy_watch import CopyWatch
-from rainband.state.tables import Call
-from rainband.streams.with_state import MapWithState
+from rainband.state.backend.binding import bind_tables
+from rainband.state.backend.copy_watch import CopyWatch
+from rainband.state.backend.tables import Call
+from rainband.streams.running.with_state import MapWithState
 
 
 class Model:

@@ -5,11 +5,11 @@ import asyncio
 import pytest
 
 from rainband import ListState, LocalCluster, MapState, State, StatefulBolt, TopologyBuilder, drive_topology
-from rainband.checkpoints.database_tables import DatabaseTable
+from rainband.runtime.checkpoints.disk.database_tables import DatabaseTable
 from rainband.sources import PushSource
-from rainband.state.collections import MapTable
+from rainband.state.backend.collections import MapTable
+from rainband.state.backend.tables import FOREVER, Call, ValueTable
 from rainband.state.rows import rows_of
-from rainband.state.tables import FOREVER, Call, ValueTable
 
 pytestmark = pytest.mark.slow
 

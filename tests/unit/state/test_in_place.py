@@ -7,9 +7,9 @@ from itertools import count
 import pytest
 
 from rainband import InPlaceState, State, StateRefused, ValueRefused
-from rainband.state.binding import bind_tables
+from rainband.state.backend.binding import bind_tables
+from rainband.state.backend.tables import Call
 from rainband.state.rows import rows_of
-from rainband.state.tables import Call
 from rainband.topology.tuples import Source, Tuple
 
 

@@ -20,17 +20,17 @@ from rainband import (
     Tumbling,
     WindowedBolt,
 )
-from rainband.checkpoints import file_chain
-from rainband.checkpoints.files import MemoryStateFiles
-from rainband.checkpoints.pieced_lists import join_lists, only_complete
-from rainband.checkpoints.pieces import DamagedFile
-from rainband.client.verification import why_failing
+from rainband.client.deploys.verification import why_failing
+from rainband.runtime.checkpoints import file_chain
+from rainband.runtime.checkpoints.files import MemoryStateFiles
+from rainband.runtime.checkpoints.pieced_lists import join_lists, only_complete
+from rainband.runtime.checkpoints.pieces import DamagedFile
+from rainband.state.backend.tables import Call
 from rainband.state.disk.long_lists import SCANNED_PIECES, LongList, Pieced, Pieces
 from rainband.state.disk.stored import RowIds
 from rainband.state.keys import PIECES
-from rainband.state.tables import Call
-from rainband.worker.checkpointing.budget import HeldTime
-from rainband.worker.checkpointing.disk_state import DiskState
+from rainband.worker.checkpointing.disk.memory_budget import HeldTime
+from rainband.worker.checkpointing.disk.state import DiskState
 
 ON_DISK = {"topology.state.memory.mb": 1}
 TEXT = "x" * 1000

@@ -4,8 +4,8 @@ import random
 
 import pytest
 
-from rainband.state.tables import Call
-from rainband.state.timers import Timers
+from rainband.state.backend.tables import Call
+from rainband.state.backend.timers import Timers
 
 
 @pytest.mark.parametrize("seed", range(4))

@@ -7,11 +7,11 @@ from datetime import UTC, datetime
 
 import pytest
 
-from rainband.checkpoints.files import encode_record, read_chain
-from rainband.checkpoints.pieces import END, MORE, DamagedFile
+from rainband.runtime.checkpoints.files import encode_record, read_chain
+from rainband.runtime.checkpoints.pieces import END, MORE, DamagedFile
+from rainband.state.copying.values import copied, problem_of, same
 from rainband.state.fingerprints import StoredClasses, changed_classes
 from rainband.state.pickles import ClassChanged, dumps
-from rainband.state.values import copied, problem_of, same
 
 IMPORTS = "import attrs, msgspec, pydantic, typing\nfrom dataclasses import *\nfrom enum import *\n"
 KINDS = {

@@ -7,9 +7,10 @@ import msgspec
 import pytest
 from pydantic import BaseModel
 
-from rainband.state.input_copies import copy_input
-from rainband.state.shared_parts import find_shared, find_within, list_mutable_parts
-from rainband.streams import StreamBuilder, links, run_stream
+from rainband.state.copying.input_copies import copy_input
+from rainband.state.copying.shared_parts import find_shared, find_within, list_mutable_parts
+from rainband.streams import StreamBuilder, run_stream
+from rainband.streams.running import chain as links
 
 UNKNOWN = {"name": "?"}
 

@@ -7,8 +7,8 @@ import pytest
 from rainband import ListState, MapState, State, StatefulBolt, TopologyBuilder, complete_topology
 from rainband.errors import StateRefused
 from rainband.sources import IterableSpout
-from rainband.state.binding import bind_tables
-from rainband.state.tables import Call
+from rainband.state.backend.binding import bind_tables
+from rainband.state.backend.tables import Call
 
 
 class Rule:

@@ -6,7 +6,7 @@ import pytest
 
 from rainband import LocalCluster, State, StatefulBolt, TopologyBuilder, Tumbling, WindowedBolt, run_bolt
 from rainband.sources import IterableSpout
-from rainband.state.slips import Contents
+from rainband.state.runtime_warnings import Contents
 from rainband.streams import StreamBuilder, run_stream
 
 

@@ -9,8 +9,8 @@ import pytest
 
 from kit import window_jobs as jobs
 from rainband import Days, LocalCluster, MapState, Sessions, Sliding, State, StatefulBolt, TopologyBuilder, WindowedBolt
-from rainband.client.states import _wanted
-from rainband.messaging.values import decode_rows
+from rainband.client.monitoring.states import _wanted
+from rainband.messaging.codec.values import decode_rows
 from rainband.nimbus.workers.state_queries import HELD_S, KEPT_S, StateQueries
 from rainband.records.states import GetStates, Showing
 from rainband.worker.reporting import state_answers

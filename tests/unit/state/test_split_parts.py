@@ -8,7 +8,7 @@ import pytest
 
 from rainband import ListState, MapState, State, StatefulBolt, TopologyBuilder, complete_topology
 from rainband.sources import IterableSpout
-from rainband.state.split_parts import BUDGET_PER_S, FIRST_BUDGET, SplitSampler
+from rainband.state.backend.split_parts import BUDGET_PER_S, FIRST_BUDGET, SplitSampler
 from rainband.streams import StreamBuilder
 
 

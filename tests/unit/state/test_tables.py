@@ -13,10 +13,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rainband.errors import StateRefused, ValueRefused
-from rainband.state.binding import bind_tables
+from rainband.state.backend.binding import bind_tables
+from rainband.state.backend.tables import Call
+from rainband.state.copying.values import copied
 from rainband.state.rows import ABSENT
-from rainband.state.tables import Call
-from rainband.state.values import copied
 from rainband.topology.state import ListState, MapState, State
 from rainband.topology.tuples import Source, Tuple, make_tuple
 

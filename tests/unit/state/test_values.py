@@ -12,8 +12,8 @@ import numpy
 import pydantic
 import pytest
 
-from rainband.state.forms import OPAQUE, form_of
-from rainband.state.values import copied, deep_copied, problem_of, same
+from rainband.state.copying.class_forms import OPAQUE, form_of
+from rainband.state.copying.values import copied, deep_copied, problem_of, same
 
 
 class Plain:

@@ -6,8 +6,8 @@ import random
 import pytest
 
 from rainband import ListState, MapState, StateRefused
-from rainband.state.binding import bind_tables
-from rainband.state.tables import Call
+from rainband.state.backend.binding import bind_tables
+from rainband.state.backend.tables import Call
 
 
 def bound(state):

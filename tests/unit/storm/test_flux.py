@@ -6,7 +6,7 @@ import pytest
 
 from rainband import InvalidConfig, InvalidTopology, load_flux
 from rainband.cli.main import run
-from rainband.config.storm import file_settings
+from rainband.core.config.storm import file_settings
 from rainband.storm import export_storm
 from rainband.storm.flux.document import read_properties
 

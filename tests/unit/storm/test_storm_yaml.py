@@ -3,7 +3,7 @@
 import pytest
 
 from rainband import InvalidConfig
-from rainband.config.sources import read_settings
+from rainband.core.config.sources import read_settings
 
 
 @pytest.fixture

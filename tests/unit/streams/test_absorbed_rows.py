@@ -10,9 +10,9 @@ from types import SimpleNamespace
 import pytest
 
 from rainband import Bolt, LocalCluster, Sliding, Tumbling
+from rainband.connectors.kafka.source import source as kafka_source
+from rainband.connectors.kafka.source.offsets import Extent
 from rainband.sources import FileSpout, KafkaSpout
-from rainband.sources.kafka import source as kafka_source
-from rainband.sources.kafka.watching import Extent
 from rainband.streams import StreamBuilder
 
 START = 1_700_000_040

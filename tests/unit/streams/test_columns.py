@@ -11,7 +11,7 @@ import pytest
 
 from rainband import Tumbling, Tuple
 from rainband.streams import StreamBuilder, Windowed, run_stream
-from rainband.streams.frames import columns_of_alike, columns_of_any
+from rainband.streams.running.dataframes import columns_of_alike, columns_of_any
 
 
 @pytest.mark.parametrize("kind", [pd.Series, pl.Series, np.ndarray, "pd.Series[float]"])

@@ -8,8 +8,8 @@ import pytest
 
 from rainband import Tuple
 from rainband.streams.elements import Joined, Top, Windowed, packed, plain, row_of, unpacked
-from rainband.streams.links import DEPTH_MAX, columns_in, convert_parts, row_in
-from rainband.streams.writing import columns_of
+from rainband.streams.running.chain import DEPTH_MAX, columns_in, convert_parts, row_in
+from rainband.streams.running.writing import columns_of
 
 ROW = Tuple.of([1, {"a": [2]}], ["id", "order"])
 

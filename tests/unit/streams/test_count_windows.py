@@ -8,8 +8,8 @@ from random import Random
 import pytest
 
 from rainband import Last, ListEditor, run_topology
-from rainband.state.collections import ListTable
-from rainband.state.tables import FOREVER, Call
+from rainband.state.backend.collections import ListTable
+from rainband.state.backend.tables import FOREVER, Call
 from rainband.streams import StreamBuilder, run_stream
 
 VALUES = {

@@ -6,12 +6,12 @@ import pytest
 
 from kit.refusals import skip_refusals
 from rainband import Bolt, InvalidConfig, LocalCluster, Sink, State, StatefulBolt
-from rainband.config.resources import ASKED
+from rainband.core.config.resources import ASKED
 from rainband.nimbus.autoscaling.sizing import task_limits
 from rainband.sources import IterableSpout
 from rainband.streams import StreamBuilder, run_stream
-from rainband.streams.steps import Shape, Step
-from rainband.streams.traits import Output, Traits
+from rainband.streams.graph.steps import Shape, Step
+from rainband.streams.graph.traits import Output, Traits
 from rainband.windows import Last, Tumbling
 from rainband.worker.letters.fitting import input_for
 

@@ -9,7 +9,7 @@ import pytest
 
 from rainband import Sliding
 from rainband.streams import StreamBuilder, run_stream
-from rainband.streams.several import Several, merge_slots
+from rainband.streams.running.aggregation.multi_aggregate import Several, merge_slots
 from rainband.windows.sliding import SlidingPanes
 
 KINDS = ("count", "sum", "min", "max", "mean", "first", "last")

@@ -8,7 +8,7 @@ from rainband import LocalCluster, Sliding, Tumbling, drive_topology
 from rainband.build import compiled
 from rainband.sources import FileSpout, IterableSpout
 from rainband.streams import StreamBuilder
-from rainband.streams.open_windows import KEYS_PER_REPORT, PANES_PER_KEY, OpenWindows
+from rainband.streams.running.aggregation.open_windows import KEYS_PER_REPORT, PANES_PER_KEY, OpenWindows
 
 
 def build(kind):

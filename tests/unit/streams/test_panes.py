@@ -7,7 +7,7 @@ import pytest
 
 from rainband import LocalCluster, Refused, ReliableSpout, Sliding, Tumbling, complete_topology
 from rainband.streams import StreamBuilder, run_stream
-from rainband.streams.aggregates import BuiltIn
+from rainband.streams.running.aggregation.built_in import BuiltIn
 
 
 class Rows(ReliableSpout):

@@ -8,7 +8,7 @@ import pytest
 from kit.refusals import refusals_of
 from rainband import Sessions, Sliding, Tumbling
 from rainband.streams import StreamBuilder, run_stream
-from rainband.streams.aggregates import Custom
+from rainband.streams.running.aggregation.built_in import Custom
 
 
 def add_one(count, _):

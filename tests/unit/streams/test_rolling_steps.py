@@ -26,7 +26,7 @@ from rainband.drpc import serve
 from rainband.sinks import FileSink
 from rainband.sources import FileSpout
 from rainband.streams import StreamBuilder, run_stream
-from rainband.streams.distinct import make_set, unite, unite_all
+from rainband.streams.running.aggregation.distinct import make_set, unite, unite_all
 
 SPENT = {HOUR: {"n": "count", "spent": ("amount", "sum")}}
 ON_DISK = {"topology.state.memory.mb": 1}

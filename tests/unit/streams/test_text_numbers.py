@@ -9,7 +9,7 @@ from rainband import Last, Sessions, Sliding, Tumbling, run_bolt, run_topology
 from rainband.aggregates import Max, Min
 from rainband.sources import IterableSpout
 from rainband.streams import StreamBuilder, run_stream
-from rainband.streams.merges import larger, smaller
+from rainband.streams.running.aggregation.merges import larger, smaller
 
 
 def fares(values):

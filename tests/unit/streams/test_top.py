@@ -8,7 +8,7 @@ import pytest
 from kit import window_jobs as jobs
 from rainband import LocalCluster, Tumbling
 from rainband.streams import StreamBuilder, run_stream
-from rainband.streams.stateful import TopWindow
+from rainband.streams.running.stateful import TopWindow
 
 
 def expected(keys, n):

@@ -14,7 +14,7 @@ from rainband import FailTuple, InvalidTopology, LocalCluster, Sink, Spout, Tumb
 from rainband.sinks import FileSink, PrintSink, SqlSink
 from rainband.sources import IterableSpout
 from rainband.streams import StreamBuilder
-from rainband.streams.writing import automatic_name
+from rainband.streams.running.writing import automatic_name
 
 
 @dataclass

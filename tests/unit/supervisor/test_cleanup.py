@@ -12,10 +12,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from rainband.host import directories
-from rainband.host.overflow_folders import overflow_path
 from rainband.records.heartbeats import HeartbeatReply
 from rainband.records.placement import Assignment, TopologyStatus
+from rainband.runtime.host import directories
+from rainband.runtime.host.overflow_folders import overflow_path
 from rainband.supervisor.cleanup import LOGS_S, WARM_S, DirectoryCleanup, outdated
 from rainband.supervisor.core import ReportTimes, SupervisorCore
 from rainband.supervisor.disk import SupervisorDisk

@@ -8,16 +8,17 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from rainband.host.messages import Assign, CheckpointDone, PeerDied, PeerLoading
 from rainband.records.checkpoints import Checkpoint, PacedCheckpoint
 from rainband.records.heartbeats import HeartbeatReply, HeartbeatWanted
 from rainband.records.placement import Assignment, Executor, Placement, Slot, TopologyStatus
 from rainband.records.questions import AskStacks
 from rainband.records.spares import SpareOrder
-from rainband.supervisor import core, slot
+from rainband.runtime.host.messages import Assign, CheckpointDone, PeerDied, PeerLoading
+from rainband.supervisor import core
 from rainband.supervisor.core import DeathNotice, ReportTimes, SupervisorAction, SupervisorCore
 from rainband.supervisor.disk import SupervisorMemory
-from rainband.supervisor.slot import SlotPhase, SlotState
+from rainband.supervisor.slots import slot
+from rainband.supervisor.slots.slot import SlotPhase, SlotState
 
 HERE, THERE = "here", "there"
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from rainband.supervisor.resources import limits_of, list_cpu_groups
+from rainband.supervisor.resources.offer import limits_of, list_cpu_groups
 
 GROUPS = "5:cpuset:/elsewhere\n4:cpu,cpuacct:/docker/abc\n0::/\n"
 

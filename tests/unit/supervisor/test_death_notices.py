@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from rainband.config.settings import Config
+from rainband.core.config.settings import Config
 from rainband.errors import Refused
 from rainband.messaging.keys import Keys
 from rainband.supervisor import daemon

@@ -8,8 +8,9 @@ from pathlib import Path
 import pytest
 
 from kit.descriptors import without_descriptors
-from rainband.supervisor import ports, processes
+from rainband.supervisor import processes
 from rainband.supervisor.processes import ProcessIdentity, identify
+from rainband.supervisor.slots import ports
 
 NOBODY = ProcessIdentity(2**30, 1, "boot")
 reads_proc = pytest.mark.skipif(not processes.LINUX, reason="elsewhere psutil needs no descriptor")

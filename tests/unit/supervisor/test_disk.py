@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from rainband.errors import Refused, StateLocked
-from rainband.host import directories, loop_progress
 from rainband.records.placement import Assignment, Executor, Placement, Slot, TopologyStatus
+from rainband.runtime.host import directories, loop_progress
 from rainband.supervisor.disk import IDENTITY, LOCK, MEMORY, SupervisorDisk, WorkerRecord
 from rainband.supervisor.processes import ProcessIdentity
 

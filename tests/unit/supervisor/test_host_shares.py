@@ -5,13 +5,13 @@ from random import Random
 import pytest
 
 from rainband import Bolt, TopologyBuilder
-from rainband.host.directories import PLAN
 from rainband.records.placement import Assignment, Placement, Slot, TopologyStatus
+from rainband.runtime.host.directories import PLAN
 from rainband.sources import IterableSpout
-from rainband.supervisor.devices import allocate, devices_in, overcommitted
 from rainband.supervisor.disk import SupervisorDisk
-from rainband.supervisor.host_shares import DEVICES, THREADS, HostShares
 from rainband.supervisor.processes import environment
+from rainband.supervisor.resources.devices import allocate, devices_in, overcommitted
+from rainband.supervisor.resources.host_shares import DEVICES, THREADS, HostShares
 
 
 class Model(Bolt):

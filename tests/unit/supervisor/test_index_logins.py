@@ -3,7 +3,7 @@
 import pytest
 
 from rainband.errors import UsageError
-from rainband.supervisor.index_logins import refuse_tokens
+from rainband.supervisor.code.index_logins import refuse_tokens
 
 
 @pytest.fixture(autouse=True)

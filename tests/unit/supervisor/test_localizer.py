@@ -16,14 +16,14 @@ import pytest
 from rainband import TopologyBuilder
 from rainband.aggregates import Count
 from rainband.errors import RainbandError, StoreError
-from rainband.host.directories import read_plan
-from rainband.host.downloads import PIECE_BYTES, download
 from rainband.packaging.bundle import build_bundle
 from rainband.records.placement import TopologyStatus
 from rainband.records.requests import Done, Download, GetTopology, Piece, Request, Response, Upload
 from rainband.records.statistics import TopologySummary
+from rainband.runtime.host.directories import read_plan
+from rainband.runtime.host.downloads import PIECE_BYTES, download
 from rainband.sources import IterableSpout
-from rainband.supervisor.localizer import (
+from rainband.supervisor.code.localizer import (
     Localizer,
     localize,
     localized,

@@ -4,9 +4,9 @@ from itertools import count
 
 import pytest
 
-from rainband.logs.lines import Origin, json_line
-from rainband.supervisor.log_copier import LogCopier
-from rainband.supervisor.log_search import entries_in
+from rainband.core.logs.lines import Origin, json_line
+from rainband.supervisor.logs.copier import LogCopier
+from rainband.supervisor.logs.search import entries_in
 
 MOMENTS = count(1)
 

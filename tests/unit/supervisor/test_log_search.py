@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from rainband.host.directories import submission_order
 from rainband.records.logs import LogQuery
-from rainband.supervisor import log_search
-from rainband.supervisor.log_search import entries_in, find_entries
+from rainband.runtime.host.directories import submission_order
+from rainband.supervisor.logs import search as log_search
+from rainband.supervisor.logs.search import entries_in, find_entries
 
 WRITTEN = """\
 of the user

@@ -2,9 +2,9 @@
 
 import pytest
 
-from rainband.metrics.memory import of_memory
 from rainband.records.heartbeats import WorkerHeartbeat, WorkerState
-from rainband.supervisor.memory_left import left_in
+from rainband.runtime.health.memory import of_memory
+from rainband.supervisor.resources.memory_left import left_in
 
 
 @pytest.mark.parametrize(

@@ -5,11 +5,11 @@ import pytest
 from msgspec.structs import replace
 
 from kit.clusters import word_count
-from rainband.metrics.memory import of_memory, of_memory_kills
 from rainband.records.health import Verdict
 from rainband.records.heartbeats import StateSize, TaskCount, WorkerHeartbeat, WorkerState
 from rainband.records.placement import Assignment, Slot, TopologyStatus
-from rainband.supervisor import memory_limit
+from rainband.runtime.health.memory import of_memory, of_memory_kills
+from rainband.supervisor.resources import memory_limit
 from rainband.worker.shell import waiting_for_generation
 
 FORKS = """

@@ -2,7 +2,7 @@
 
 import pytest
 
-from rainband.supervisor import oom_kills
+from rainband.supervisor.resources import oom_kills
 
 
 @pytest.mark.parametrize("mounted", ["kubepods/pod1", "."], ids=["host", "container"])

@@ -3,9 +3,9 @@
 import pytest
 
 from rainband.cli.commands import doctor
-from rainband.config.settings import Config
-from rainband.messaging import sockets
+from rainband.core.config.settings import Config
 from rainband.messaging.keys import Keys
+from rainband.messaging.zeromq import sockets
 from rainband.nimbus import service
 from rainband.supervisor import own_address
 

@@ -6,8 +6,8 @@ import math
 
 import pytest
 
-from rainband.supervisor import slot as machine
-from rainband.supervisor.slot import TABLE, IllegalEvent, SlotPhase, SlotState, step
+from rainband.supervisor.slots import slot as machine
+from rainband.supervisor.slots.slot import TABLE, IllegalEvent, SlotPhase, SlotState, step
 
 PID = 70
 OTHER = 71

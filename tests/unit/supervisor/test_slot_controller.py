@@ -9,13 +9,13 @@ from typing import cast
 import msgspec
 import pytest
 
-from rainband.host.directories import stacks_path
-from rainband.host.messages import HeartbeatMessage, Hello, Loading, Stop
 from rainband.records.heartbeats import ErrorRecord, LinkCount, TaskCount, WorkerHeartbeat, WorkerState
 from rainband.records.placement import Assignment, TopologyStatus
-from rainband.supervisor import slot
-from rainband.supervisor.slot import SlotTimeouts
-from rainband.supervisor.slot_controller import SlotController, StacksWanted, SupervisorServices
+from rainband.runtime.host.directories import stacks_path
+from rainband.runtime.host.messages import HeartbeatMessage, Hello, Loading, Stop
+from rainband.supervisor.slots import slot
+from rainband.supervisor.slots.slot import SlotTimeouts
+from rainband.supervisor.slots.slot_controller import SlotController, StacksWanted, SupervisorServices
 
 BEAT = WorkerHeartbeat("t-1", 6700, 7, 1, 1, WorkerState.RUNNING, tasks=(TaskCount(1, "a"), TaskCount(2, "a")))
 

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 from msgspec.structs import asdict
 
-from rainband.supervisor import slot as machine
-from rainband.supervisor.slot import SlotState, step
+from rainband.supervisor.slots import slot as machine
+from rainband.supervisor.slots.slot import SlotState, step
 
 TRANSCRIPTS = sorted((Path(__file__).parent / "transcripts").glob("*.txt"))
 

@@ -10,18 +10,20 @@ import pytest
 from msgspec.structs import replace
 
 from kit.clusters import word_count
-from rainband.config.resources import ASKED
-from rainband.config.settings import Config
-from rainband.host.directories import LOAD_RESULT, PLAN, SpareFiles
+from rainband.core.config.resources import ASKED
+from rainband.core.config.settings import Config
 from rainband.messaging.keys import key_file
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.deploys import CheckLoad, LoadResult
 from rainband.records.placement import Assignment, Placement, Slot, TopologyStatus
 from rainband.records.spares import SPARES, SpareOrder
-from rainband.supervisor import load_checks, processes, spares
+from rainband.runtime.host.directories import LOAD_RESULT, PLAN, SpareFiles
+from rainband.supervisor import processes
+from rainband.supervisor.code import load_checks
 from rainband.supervisor.disk import SupervisorDisk
-from rainband.supervisor.host_shares import THREADS, HostShares
-from rainband.supervisor.spare_rules import MB, SpareNeed, merge_needs
+from rainband.supervisor.resources.host_shares import THREADS, HostShares
+from rainband.supervisor.slots import spares
+from rainband.supervisor.slots.spare_rules import MB, SpareNeed, merge_needs
 
 ID = "wc-2-0"
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from rainband.supervisor.worker_liveness import PATIENCE, WAIT_ADVICE, ProcessSample, WorkerLiveness
+from rainband.supervisor.slots.worker_liveness import PATIENCE, WAIT_ADVICE, ProcessSample, WorkerLiveness
 
 TIMEOUT_S = 30.0
 

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from rainband.tables.answers import KeptAnswers
+from rainband.tables.answer_store import KeptAnswers
 
 CONTEXT = SimpleNamespace(topology="job", component="step")
 PROGRAMS = [

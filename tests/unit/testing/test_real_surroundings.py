@@ -8,7 +8,7 @@ import pytest
 from rainband import Bolt, NotReached, TopologyBuilder, complete_topology, drive_topology, run_bolt
 from rainband.sources import FileSpout, IterableSpout, Reader, Source, SourceSpout
 from rainband.testing.servers import ServerWait
-from rainband.topology.source_traits import SourceTraits
+from rainband.topology.traits.source_traits import SourceTraits
 
 TRAIL = ContextVar("trail", default="")
 PAUSES = []

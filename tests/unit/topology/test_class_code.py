@@ -6,7 +6,7 @@ import tokenize
 
 import pytest
 
-from rainband.topology.class_code import describe_read
+from rainband.topology.code.bytecode import describe_read
 
 ONLY_STORES = [
     "self.X = X",

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from rainband.errors import UsageError
-from rainband.topology.conditions import Condition
+from rainband.topology.rows.conditions import Condition
 
 ROW = {"word": "rain", "count": 3, "user": None, "tags": ["a", "b"]}
 

@@ -11,7 +11,7 @@ from rainband.sources import FileSpout, IterableSpout, KafkaSpout, MqttSpout, Re
 from rainband.sql import Query
 from rainband.streams import StreamBuilder
 from rainband.tables import SqlTable
-from rainband.topology.locality import describe_locality
+from rainband.topology.checks.locality import describe_locality
 from rainband.topology.secrets import Secrets
 
 ID = ["id"]

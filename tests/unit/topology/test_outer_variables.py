@@ -12,7 +12,7 @@ import pytest
 from rainband.sql import Query
 from rainband.streams import StreamBuilder
 from rainband.topology.checks.scaling_advice import describe_division
-from rainband.topology.outer_variables import find_changed_variable
+from rainband.topology.traits.outer_variables import find_changed_variable
 
 SEEN = set()
 COUNTS = {"rows": 0}

@@ -13,7 +13,7 @@ from pathlib import Path
 import msgspec
 from rainband import Bolt
 from rainband.formats import Fields
-from rainband.topology.snapshot import check_shippable, take_snapshot
+from rainband.topology.code.snapshot import check_shippable, take_snapshot
 
 if typing.TYPE_CHECKING:
     from rainband import Tuple
@@ -87,7 +87,7 @@ lazy import json
 lazy import xml.dom.minidom
 from pathlib import Path
 from rainband import Bolt
-from rainband.topology.snapshot import check_shippable, take_snapshot
+from rainband.topology.code.snapshot import check_shippable, take_snapshot
 
 _MISSING = sentinel("MISSING")
 
@@ -122,7 +122,7 @@ lazy import driver as renamed
 lazy import nowhere
 from pathlib import Path
 from rainband import Bolt
-from rainband.topology.snapshot import check_shippable, take_snapshot
+from rainband.topology.code.snapshot import check_shippable, take_snapshot
 
 class Probe(Bolt):
     def probe(self):

@@ -10,10 +10,10 @@ import msgspec
 import pytest
 
 from rainband import InvalidTopology, run_topology
-from rainband.messaging.values import decode_rows, encode_rows
+from rainband.messaging.codec.values import decode_rows, encode_rows
 from rainband.models import model_fields
 from rainband.packaging.bundle import build_bundle
-from rainband.topology.snapshot import check_shippable, take_snapshot
+from rainband.topology.code.snapshot import check_shippable, take_snapshot
 
 SCRIPT = """
 import threading

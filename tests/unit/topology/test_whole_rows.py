@@ -1,8 +1,8 @@
 """A whole row becomes a tuple with a field for each column."""
 
 from rainband import Tuple
+from rainband.topology.rows.whole_rows import WHOLE_ROW, spread_out
 from rainband.topology.tuples import Source, make_tuple
-from rainband.topology.whole_rows import WHOLE_ROW, spread_out
 
 
 def test_each_row_keeps_its_columns_stream_and_time():

@@ -3,10 +3,10 @@
 import pytest
 
 from kit.clusters import WALL, word_count
-from rainband.cluster.blobs import MemoryBlobs
-from rainband.cluster.memory_store import MemoryStore
 from rainband.errors import WireError
 from rainband.nimbus.core import NimbusCore
+from rainband.nimbus.store.blobs import MemoryBlobs
+from rainband.nimbus.store.memory_store import MemoryStore
 from rainband.records.requests import GetAllStatistics, GetStatistics, Submit
 from rainband.ui.cluster_view import ClusterView
 

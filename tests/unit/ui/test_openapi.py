@@ -11,7 +11,7 @@ from starlette.applications import Starlette
 from starlette.routing import Mount, Route
 
 from rainband import LocalCluster
-from rainband.clock import SystemClock
+from rainband.core.clock import SystemClock
 from rainband.ui.access import Role
 from rainband.ui.app import Served, make_app
 from rainband.ui.audit import AuditLog

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from kit.clusters import word_count
-from rainband.config.masking import masked
+from rainband.core.config.masking import masked
 from rainband.sinks import PrintSink
 from rainband.sources import IterableSpout, RabbitSpout
 from rainband.sql import Query

@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from rainband import LocalCluster, ReliableSpout, State, StatefulBolt, TopologyBuilder
-from rainband.metrics.histogram import bucket_of
+from rainband.core.metrics.histogram import bucket_of
 from rainband.records.heartbeats import DiskSpace
 from rainband.records.statistics import ClusterSummary, ComponentStatistics, Latency, Statistics, SupervisorSummary
 from rainband.ui.prometheus import exposition

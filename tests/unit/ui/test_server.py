@@ -13,10 +13,10 @@ import pytest
 
 from kit.parts import Numbers
 from rainband import Bolt, LocalCluster, Spout, Tuple
-from rainband.clock import VirtualClock
-from rainband.config.settings import Config
+from rainband.core.clock import VirtualClock
+from rainband.core.config.settings import Config
 from rainband.errors import NotAllowed, Refused
-from rainband.metrics.history import totals
+from rainband.nimbus.store.history_points import totals
 from rainband.sources import IterableSpout
 from rainband.topology.builder import TopologyBuilder
 from rainband.ui.access import Role

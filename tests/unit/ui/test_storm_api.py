@@ -6,7 +6,7 @@ import urllib.request
 import pytest
 
 from rainband import Bolt, LocalCluster, TopologyBuilder
-from rainband.config.settings import Config
+from rainband.core.config.settings import Config
 from rainband.records.history import ComponentPoint, HistoryPoint
 from rainband.records.statistics import ComponentStatistics, Statistics
 from rainband.sources import IterableSpout

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from rainband.cli.main import run
-from rainband.clock import VirtualClock
+from rainband.core.clock import VirtualClock
 from rainband.errors import NotAllowed, Refused, UsageError
 from rainband.ui.access import Caller, Person, Role, TokenWanted, identify
 from rainband.ui.tokens import TokenFile

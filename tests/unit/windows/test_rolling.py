@@ -8,9 +8,9 @@ from math import fsum, inf, nan
 import pytest
 
 from rainband.errors.bad_values import BadValue
+from rainband.state.backend.tables import FOREVER, Call, ValueTable
 from rainband.state.record_editor import RecordEditor
-from rainband.state.tables import FOREVER, Call, ValueTable
-from rainband.streams.merges import larger, smaller
+from rainband.streams.running.aggregation.merges import larger, smaller
 from rainband.windows.features import Feature
 from rainband.windows.paged_queue import PAGE
 from rainband.windows.rolling import Rolling

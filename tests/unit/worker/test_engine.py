@@ -11,8 +11,8 @@ from msgspec.structs import replace
 
 from kit.bench import Bench, placing
 from kit.parts import Numbers, Pairs, Pass, Poison, ReliableNumbers, Sink, Twice
-from rainband.host.messages import Assign
 from rainband.records.placement import TopologyStatus
+from rainband.runtime.host.messages import Assign
 from rainband.topology.builder import TopologyBuilder
 from rainband.topology.graph import Topology
 from rainband.worker.shell import WorkerShell

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from rainband.cli.commands.doctor import Finding, check_nimbus, check_zookeeper
-from rainband.config.settings import Config
+from rainband.core.config.settings import Config
 
 
 def test_credentials_that_the_first_nimbus_makes_are_no_fault(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -9,7 +9,7 @@ import pytest
 
 from rainband.cli.commands.monitor import Screen
 from rainband.cli.text.monitor_text import in_order, latency, number, past, summary
-from rainband.clock import VirtualClock
+from rainband.core.clock import VirtualClock
 from rainband.records.heartbeats import EventClock, StateSize, WorkerHeartbeat, WorkerState
 from rainband.records.history import HistoryPoint
 from rainband.records.statistics import (

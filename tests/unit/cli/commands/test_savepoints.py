@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from rainband import ReliableSpout, State, StatefulBolt, TopologyBuilder, Tumbling, Tuple, Window, WindowedBolt
-from rainband.client.key_lookup import name_key_parts
+from rainband.client.monitoring.key_lookup import name_key_parts
 
 
 class Clicks(ReliableSpout):

@@ -14,13 +14,13 @@ from rainband.cli.main import run
 from rainband.cli.submitting.guarantees import report_guarantee
 from rainband.client.running import attributed
 from rainband.errors import NotReached
-from rainband.metrics.diagnosis import diagnose
-from rainband.metrics.health import with_health
-from rainband.metrics.trends import Lately
 from rainband.records.heartbeats import ErrorRecord, TaskCount, WorkerHeartbeat, WorkerState
 from rainband.records.placement import Assignment, Executor, Placement, Slot, TopologyStatus
 from rainband.records.requests import Shutdowns
 from rainband.records.statistics import ClusterSummary, Statistics, SupervisorSummary, TopologySummary
+from rainband.runtime.health.diagnosis import diagnose
+from rainband.runtime.health.trends import Lately
+from rainband.runtime.health.verdict import with_health
 from rainband.sinks import PrintSink
 from rainband.topology.plan import ComponentPlan, Plan
 

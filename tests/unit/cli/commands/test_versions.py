@@ -9,8 +9,8 @@ from kit.players import scoring
 from rainband import LocalCluster
 from rainband.cli import options as cli_options
 from rainband.cli.main import run
-from rainband.client.previews import review_submit
-from rainband.client.review import repeated
+from rainband.client.deploys.previews import review_submit
+from rainband.client.deploys.review import repeated
 from rainband.client.savepoints import Adjustments
 from rainband.sinks import PrintSink
 from rainband.sources import IterableSpout, PostgresChanges

@@ -15,7 +15,7 @@ from rainband.cli.submitting.loading import follow_start, wait_for_workers
 from rainband.cli.submitting.upload import NOTABLE_BYTES, print_upload_size
 from rainband.cli.text.output import DeployOutput
 from rainband.client.running import Running
-from rainband.clock import VirtualClock
+from rainband.core.clock import VirtualClock
 from rainband.errors import NotReached
 from rainband.records.deploys import GetVersions, Version, Versions
 from rainband.records.heartbeats import ErrorRecord, WorkerHeartbeat, WorkerState

@@ -7,15 +7,14 @@ import pytest
 
 from kit.clusters import WALL, beat, heartbeat, word_count
 from rainband import State, StatefulBolt, TopologyBuilder
-from rainband.client.backups import Restorer, read_backup, write_backup
+from rainband.client.backups.archive import Restorer, read_backup, write_backup
 from rainband.client.blobs import upload
-from rainband.client.deploys import rollback_target
-from rainband.cluster.blobs import MemoryBlobs
-from rainband.cluster.memory_store import MemoryStore
-from rainband.cluster.savepoint_folder import SavepointFolder
+from rainband.client.deploys.steps import rollback_target
 from rainband.errors import InvalidTopology, Refused, SavepointOutdated
-from rainband.messaging.rpc import error_of
+from rainband.messaging.rpc.calls import error_of
 from rainband.nimbus.core import NimbusCore
+from rainband.nimbus.store.blobs import MemoryBlobs
+from rainband.nimbus.store.memory_store import MemoryStore
 from rainband.records.backups import SCHEDULED, ScheduleReport
 from rainband.records.deploys import GetVersions
 from rainband.records.requests import (
@@ -28,6 +27,7 @@ from rainband.records.requests import (
     Submit,
     TakeSavepoint,
 )
+from rainband.runtime.checkpoints.savepoint_folder import SavepointFolder
 from rainband.sources import IterableSpout
 
 

@@ -6,11 +6,11 @@ from random import Random
 import msgspec
 import pytest
 
-from rainband.cluster.election import Candidate, CandidateFormats, identity_from, queue_of
-from rainband.cluster.memory_store import MemoryStore
-from rainband.cluster.sqlite_store import SqliteStore
 from rainband.errors import StoreError
 from rainband.nimbus.checkpointing.checkpoint_records import CheckpointWriter, read_checkpoint
+from rainband.nimbus.store.election import Candidate, CandidateFormats, identity_from, queue_of
+from rainband.nimbus.store.memory_store import MemoryStore
+from rainband.nimbus.store.sqlite_store import SqliteStore
 from rainband.records.checkpoints import Checkpoint, CheckpointPart
 
 

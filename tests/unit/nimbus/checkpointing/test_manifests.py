@@ -10,23 +10,23 @@ import pytest
 
 from kit.clusters import WALL, beat, heartbeat
 from rainband import State, StatefulBolt, TopologyBuilder
-from rainband.checkpoints.pieces import LAST, framed
-from rainband.checkpoints.run_folder import RunFolder
-from rainband.client.backups import TOPOLOGIES, Restorer, read_backup, with_lineage, write_backup
+from rainband.client.backups.archive import TOPOLOGIES, Restorer, read_backup, with_lineage, write_backup
+from rainband.client.backups.stored_states import STATE_URL, topology_at
 from rainband.client.blobs import upload
 from rainband.client.savepoints import RECORD
-from rainband.client.stored_states import STATE_URL, topology_at
-from rainband.cluster.blobs import MemoryBlobs
-from rainband.cluster.memory_store import MemoryStore
-from rainband.cluster.savepoint_folder import SavepointFolder
 from rainband.errors import Refused
-from rainband.messaging.rpc import error_of
+from rainband.messaging.rpc.calls import error_of
 from rainband.nimbus.checkpointing.manifest_writer import ManifestWriter, has_gone_on
 from rainband.nimbus.checkpointing.manifests import CHECK_S, WRITE_S, WriteResult
 from rainband.nimbus.core import NimbusCore
+from rainband.nimbus.store.blobs import MemoryBlobs
+from rainband.nimbus.store.memory_store import MemoryStore
 from rainband.records.backups import GetBackup
 from rainband.records.checkpoints import FORMAT, Checkpoint, CheckpointPart, PassPart
 from rainband.records.requests import Activate, Failure, GetErrors, GetStatistics, GetTopology, Submit
+from rainband.runtime.checkpoints.pieces import LAST, framed
+from rainband.runtime.checkpoints.run_folder import RunFolder
+from rainband.runtime.checkpoints.savepoint_folder import SavepointFolder
 from rainband.sinks import FileSink
 from rainband.sources import IterableSpout
 from rainband.topology.plan import Plan

@@ -3,10 +3,10 @@
 import pytest
 
 from kit.clusters import beat, heartbeat
-from rainband.cluster.blobs import MemoryBlobs
-from rainband.cluster.memory_store import MemoryStore
 from rainband.errors import StoreError
 from rainband.nimbus.core import NimbusCore
+from rainband.nimbus.store.blobs import MemoryBlobs
+from rainband.nimbus.store.memory_store import MemoryStore
 from rainband.records.checkpoints import CheckpointPart, PacedCheckpoint, PassPart
 from rainband.records.requests import Deactivate, Done, GetCheckpoints, Submit
 from rainband.topology.plan import ComponentPlan, InputPlan, Plan, StreamPlan

@@ -4,9 +4,9 @@ import pytest
 from msgspec.structs import replace
 
 from kit.clusters import WALL, beat, heartbeat, word_count
-from rainband.cluster.blobs import MemoryBlobs
-from rainband.cluster.memory_store import MemoryStore
 from rainband.nimbus.core import NimbusCore
+from rainband.nimbus.store.blobs import MemoryBlobs
+from rainband.nimbus.store.memory_store import MemoryStore
 from rainband.records.deploys import CheckLoad, LoadResult
 from rainband.records.heartbeats import ErrorRecord, SpareReport
 from rainband.records.requests import Failure, GetCluster, GetErrors, GetShutdowns, GetTopology, Kill, Rebalance, Submit

@@ -10,12 +10,12 @@ import msgspec
 import pytest
 
 from kit.clusters import WALL, beat, heartbeat, word_count
-from rainband.cluster.blobs import MemoryBlobs
-from rainband.cluster.memory_store import MemoryStore
-from rainband.cluster.store import Change
 from rainband.errors import StoreError
 from rainband.nimbus.core import NimbusCore
 from rainband.nimbus.entries import read_entries
+from rainband.nimbus.store.blobs import MemoryBlobs
+from rainband.nimbus.store.interface import Change
+from rainband.nimbus.store.memory_store import MemoryStore
 from rainband.records.heartbeats import ErrorRecord, HeartbeatReply, WorkerHeartbeat
 from rainband.records.placement import TopologyStatus
 from rainband.records.requests import (

@@ -5,14 +5,14 @@ from functools import partial
 import pytest
 
 from kit.clusters import WALL, heartbeat, word_count
-from rainband.cluster.blobs import MemoryBlobs
-from rainband.cluster.memory_store import MemoryStore
 from rainband.errors import Refused
-from rainband.host.overflow_folders import list_filled_folders, overflow_path, store_piece
 from rainband.nimbus.core import NimbusCore
+from rainband.nimbus.store.blobs import MemoryBlobs
+from rainband.nimbus.store.memory_store import MemoryStore
 from rainband.records.copies import Addressee, OverflowMove, Partner, StoreOverflow
 from rainband.records.drains import Drain
 from rainband.records.requests import GetTopology, Submit
+from rainband.runtime.host.overflow_folders import list_filled_folders, overflow_path, store_piece
 from rainband.supervisor.copies import overflow_sender
 
 MOVE = OverflowMove(("wc", 0), Partner("a", "a:6698"))

@@ -1,9 +1,9 @@
 """Two machines whose supervisors both report 127.0.0.1."""
 
 from kit.clusters import WALL, heartbeat, word_count
-from rainband.cluster.blobs import MemoryBlobs
-from rainband.cluster.memory_store import MemoryStore
 from rainband.nimbus.core import NimbusCore
+from rainband.nimbus.store.blobs import MemoryBlobs
+from rainband.nimbus.store.memory_store import MemoryStore
 from rainband.records.requests import GetStatistics, Submit
 
 

@@ -1,9 +1,9 @@
 """What Nimbus knows about workers that no longer belong to their topology."""
 
 from kit.clusters import WALL, heartbeat, word_count
-from rainband.cluster.blobs import MemoryBlobs
-from rainband.cluster.memory_store import MemoryStore
 from rainband.nimbus.core import NimbusCore
+from rainband.nimbus.store.blobs import MemoryBlobs
+from rainband.nimbus.store.memory_store import MemoryStore
 from rainband.records.heartbeats import ErrorRecord, SlotProcess
 from rainband.records.requests import GetErrors, GetShutdowns, Shutdowns, Submit
 

@@ -4,14 +4,14 @@ import pytest
 from msgspec.structs import replace
 
 from kit.clusters import WALL, beat, heartbeat, word_count
-from rainband.cluster.blobs import MemoryBlobs
-from rainband.cluster.memory_store import MemoryStore
-from rainband.metrics.memory import MB
 from rainband.nimbus.core import NimbusCore
+from rainband.nimbus.store.blobs import MemoryBlobs
+from rainband.nimbus.store.memory_store import MemoryStore
 from rainband.records.deploys import CheckLoad
 from rainband.records.heartbeats import LoadedMemory, StateSize, TaskCount
 from rainband.records.placement import Slot
 from rainband.records.requests import Failure, GetStatistics, Rebalance, Submit
+from rainband.runtime.health.memory import MB
 
 IMPORTS_MB = 30
 AUTOSCALED = {"topology.autoscale.workers.max": 4, "topology.autoscale.window.secs": 4}

@@ -4,9 +4,9 @@ import pytest
 
 from kit.clusters import WALL, heartbeat
 from rainband import Bolt, InvalidConfig, TopologyBuilder, complete_topology
-from rainband.cluster.blobs import MemoryBlobs
-from rainband.cluster.memory_store import MemoryStore
 from rainband.nimbus.core import NimbusCore
+from rainband.nimbus.store.blobs import MemoryBlobs
+from rainband.nimbus.store.memory_store import MemoryStore
 from rainband.records.drains import Drain
 from rainband.records.requests import Done, GetCluster, GetStatistics, GetTopology, Kill, Rebalance, Submit
 from rainband.sources import FileSpout

@@ -2,7 +2,7 @@
 
 import json
 
-from rainband.clock import VirtualClock
+from rainband.core.clock import VirtualClock
 from rainband.nimbus.reporting.audit import OrderLog
 from rainband.records.drains import Drain
 from rainband.records.questions import AskTuples, GetAnswers

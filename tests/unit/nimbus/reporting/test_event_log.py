@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from kit.clusters import WALL, heartbeat, word_count
-from rainband.cluster.blobs import MemoryBlobs
-from rainband.cluster.memory_store import MemoryStore
 from rainband.nimbus.core import NimbusCore
 from rainband.nimbus.reporting import event_log
+from rainband.nimbus.store.blobs import MemoryBlobs
+from rainband.nimbus.store.memory_store import MemoryStore
 from rainband.records.requests import Activate, Deactivate, GetTopology, Kill, Rebalance, Request, Submit
 
 

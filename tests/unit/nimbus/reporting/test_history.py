@@ -8,10 +8,10 @@ import pytest
 from msgspec.structs import replace
 
 from kit.clusters import beat
-from rainband.cluster.history_store import POINTS_MAX, HistoryStore
-from rainband.metrics.histogram import bucket_of
-from rainband.metrics.history import joined, totals
+from rainband.core.metrics.histogram import bucket_of
 from rainband.nimbus.reporting.history import HistoryRecorder
+from rainband.nimbus.store.history_points import joined, totals
+from rainband.nimbus.store.history_store import POINTS_MAX, HistoryStore
 from rainband.records.heartbeats import ErrorRecord, WorkerState
 from rainband.records.history import ComponentPoint, HistoryPoint, WorkersPoint
 from rainband.records.placement import TopologyStatus

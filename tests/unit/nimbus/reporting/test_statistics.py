@@ -6,12 +6,11 @@ import msgspec
 import pytest
 
 from kit.clusters import beat, word_count
-from rainband.cluster.history_store import HistoryStore
-from rainband.metrics.health import with_health
-from rainband.metrics.histogram import bucket_of
+from rainband.core.metrics.histogram import bucket_of
 from rainband.nimbus.deploys.pauses import paused_and_empty
 from rainband.nimbus.entries import TopologyEntry, TopologyRow
 from rainband.nimbus.reporting.statistics import TopologyStatistics
+from rainband.nimbus.store.history_store import HistoryStore
 from rainband.nimbus.topologies import KnownTopology
 from rainband.nimbus.workers.reports import WorkerReports
 from rainband.records.checkpoints import CheckpointPart
@@ -27,6 +26,7 @@ from rainband.records.heartbeats import (
 )
 from rainband.records.placement import Assignment, Executor, Placement, Slot, TopologyStatus
 from rainband.records.statistics import Statistics
+from rainband.runtime.health.verdict import with_health
 
 ID = "wc-1-1700000000"
 ONE, TWO = Slot("a", 6700), Slot("a", 6701)

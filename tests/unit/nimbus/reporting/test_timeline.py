@@ -5,13 +5,13 @@ from msgspec.structs import replace
 
 from kit.clusters import WALL, beat, heartbeat, word_count
 from rainband.cli.text.timeline import fold_old_errors
-from rainband.cluster.blobs import MemoryBlobs
-from rainband.cluster.event_store import KEPT_S, PER_KIND_MAX, EventStore
-from rainband.cluster.memory_store import MemoryStore
 from rainband.errors import StoreError, TopologyNotFound
-from rainband.metrics.repeats import CRASH_LOOP_GAP_S
 from rainband.nimbus.core import NimbusCore
 from rainband.nimbus.reporting.events import EventRecorder
+from rainband.nimbus.store.blobs import MemoryBlobs
+from rainband.nimbus.store.event_store import KEPT_S, PER_KIND_MAX, EventStore
+from rainband.nimbus.store.memory_store import MemoryStore
+from rainband.nimbus.store.repeated_events import CRASH_LOOP_GAP_S
 from rainband.records.events import Event, GetEvents
 from rainband.records.heartbeats import ErrorRecord, HeldErrors, TaskCount
 from rainband.records.requests import Activate, Deactivate, Failure, GetErrors, Kill, Rebalance, Submit

@@ -1,9 +1,9 @@
 """The levels that `loglevel` sets reach the workers that start later."""
 
 from kit.clusters import WALL, heartbeat, word_count
-from rainband.cluster.blobs import MemoryBlobs
-from rainband.cluster.memory_store import MemoryStore
 from rainband.nimbus.core import NimbusCore
+from rainband.nimbus.store.blobs import MemoryBlobs
+from rainband.nimbus.store.memory_store import MemoryStore
 from rainband.records.placement import LogLevelOverride
 from rainband.records.questions import GetAnswers, SetLogLevel
 from rainband.records.requests import Rebalance, Submit

@@ -80,7 +80,7 @@ def count_committed(server):
     """Return the sum of the group's offsets."""
     from confluent_kafka import Consumer, TopicPartition
 
-    from rainband.connections.kafka import committed_offsets
+    from rainband.connectors.kafka.connection import committed_offsets
 
     name, _, address = server.partition("=")
     consumer = Consumer({name: address, "group.id": GROUP, "log_level": 0})

@@ -28,10 +28,10 @@ from rainband import (
 )
 from rainband.cli.text import monitor_text
 from rainband.sources import IterableSpout
-from rainband.state.collections import ListTable
-from rainband.state.copy_watch import DraftWatch
-from rainband.state.drafts import make_drafts
-from rainband.state.tables import Call
+from rainband.state.backend.collections import ListTable
+from rainband.state.backend.copy_watch import DraftWatch
+from rainband.state.backend.drafts import make_drafts
+from rainband.state.backend.tables import Call
 from rainband.worker.bolts.key_queues import WAITING_MAX
 
 SLOW = pytest.mark.slow

@@ -11,7 +11,7 @@ import pytest
 from kit.waiting import KEYS, WRITTEN, Events, Written, drain, written
 from rainband import LocalCluster, Operator, State, StatefulBolt, TopologyBuilder
 from rainband.state.disk.cached_rows import CachedRows
-from rainband.worker.checkpointing.budget import MemoryBudget
+from rainband.worker.checkpointing.disk.memory_budget import MemoryBudget
 
 ENTERED, RELEASED = threading.Event(), threading.Event()
 PATIENCE_S = 60

@@ -21,7 +21,7 @@ from rainband.cli.text.monitor_text import components
 from rainband.errors import InvalidTopology, NotReached
 from rainband.sinks import SqlSink
 from rainband.sources import IterableSpout
-from rainband.worker.bolts.held_tuples import HeldTuple, HeldTuples
+from rainband.worker.bolts.manual.held_tuples import HeldTuple, HeldTuples
 
 pytestmark = pytest.mark.slow
 

@@ -11,7 +11,7 @@ from rainband.cli.commands.dead_letters import advice_for_all
 from rainband.cli.text.failures import late_rows
 from rainband.local import LocalCluster
 from rainband.sources import GeneratedSpout, IterableSpout
-from rainband.worker.bolts.own_times import OwnTimeCheck, needs_time_check
+from rainband.worker.bolts.timers.own_times import OwnTimeCheck, needs_time_check
 
 
 class Dating:

@@ -18,7 +18,7 @@ from rainband import (
     StatefulBolt,
     TopologyBuilder,
 )
-from rainband.worker.bolts import side_inputs
+from rainband.worker.bolts.timers import side_inputs
 
 ROWS = 400
 RULES: list[int] = []

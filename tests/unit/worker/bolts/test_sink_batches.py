@@ -5,12 +5,12 @@ import pytest
 from kit.parts import ReliableNumbers
 from rainband import FailTuple, LocalCluster, Sink, TopologyBuilder
 from rainband.acker.tree import Tree
-from rainband.checkpoints.files import SINK
-from rainband.checkpoints.snapshot import Restoring, Snapshot
+from rainband.runtime.checkpoints.files import SINK
+from rainband.runtime.checkpoints.snapshot import Restoring, Snapshot
 from rainband.state.pickles import Reducers
 from rainband.topology.tuples import Source, Tuple
-from rainband.worker.batches.early_writes import EarlyWrites
-from rainband.worker.bolts.sinks import MOVED
+from rainband.worker.bolts.sinks.early_writes import EarlyWrites
+from rainband.worker.bolts.sinks.processor import MOVED
 
 SOURCE = Source("numbers", "default", 1, ("n",))
 BAD = -1

@@ -10,9 +10,9 @@ import pytest
 
 from kit.bench import Bench
 from kit.parts import Numbers, ReliableNumbers
-from rainband.clock import VirtualClock
+from rainband.core.clock import VirtualClock
+from rainband.core.metrics.histogram import quantile
 from rainband.local.cluster import LocalCluster
-from rainband.metrics.histogram import quantile
 from rainband.topology.builder import TopologyBuilder
 from rainband.topology.components import Bolt
 from rainband.topology.context import TopologyContext

@@ -8,8 +8,8 @@ import pytest
 
 from kit.parts import ReliableNumbers
 from rainband import Bolt, LocalCluster, StatefulBolt, TopologyBuilder, TopologyContext, Tuple
-from rainband.host.fencing import fencing_token
 from rainband.records.placement import Assignment, TopologyStatus
+from rainband.runtime.host.fencing import fencing_token
 
 
 def token(topology_id: str, version: int, start: int) -> int:

@@ -6,7 +6,7 @@ import pytest
 
 from kit.appended import ROWS, Appended
 from rainband import LocalCluster, Refused, ReliableSpout, Spout, UsageError, complete_topology, run_topology
-from rainband.client.previews import review_submit
+from rainband.client.deploys.previews import review_submit
 from rainband.client.savepoints import Adjustments
 from rainband.sources import FileSpout, IterableSpout
 from rainband.sql import Query

@@ -17,11 +17,11 @@ from rainband import (
     Tumbling,
     drive_topology,
 )
-from rainband.checkpoints.source_changes import covers_start
+from rainband.runtime.compatibility.source_changes import covers_start
 from rainband.sinks import PrintSink
 from rainband.sources import KafkaSpout
 from rainband.streams import StreamBuilder
-from rainband.worker.checkpointing.edited_keys import RowKeys
+from rainband.worker.checkpointing.restore.edited_keys import RowKeys
 from rainband.worker.letters.letter import Letter
 
 CONFIG = {"topology.workers": 2, "topology.spout.wait.ms": 500}

@@ -6,7 +6,7 @@ from rainband import ReliableSpout, Sink, State, StatefulBolt, TopologyBuilder
 from rainband.drpc import serve
 from rainband.local import LocalCluster
 from rainband.sinks import FileSink, KafkaSink, MongoSink, PrintSink, RedisSink, SqlSink
-from rainband.worker.bolts.served_calls import IncomingCall
+from rainband.worker.bolts.stateful.served_calls import IncomingCall
 from rainband.worker.checkpointing.pace import Offer, WorkerPace
 
 SECONDS = 2

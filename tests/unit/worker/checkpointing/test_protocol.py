@@ -5,11 +5,11 @@ from msgspec.structs import replace
 
 from kit.parts import ReliableNumbers
 from rainband import LocalCluster, State, StatefulBolt, TopologyBuilder
-from rainband.checkpoints.file_chain import FileChain
 from rainband.errors import WireError
-from rainband.host.messages import CheckpointDone
 from rainband.records.checkpoints import PacedCheckpoint
 from rainband.records.placement import TopologyStatus
+from rainband.runtime.checkpoints.file_chain import FileChain
+from rainband.runtime.host.messages import CheckpointDone
 from rainband.worker.checkpointing.protocol import BARRIER, ENDS_CHAIN, NUMBER
 from rainband.worker.checkpointing.schedule import GIVE_UP_S
 

@@ -4,8 +4,8 @@ from math import inf
 
 import pytest
 
-from rainband.checkpoints.snapshot import Snapshot
 from rainband.errors import StoreError
+from rainband.runtime.checkpoints.snapshot import Snapshot
 from rainband.state.fingerprints import StoredClasses
 from rainband.worker.checkpointing.rounds import COPYING, DELAYED, FAILED, WRITING, WRITTEN, Round
 from rainband.worker.checkpointing.schedule import GIVE_UP_S, RETRY_S, CheckpointSchedule

@@ -10,8 +10,8 @@ import pytest
 from kit.timed_rows import CONFIG, backlog, now, timed_cluster, timed_rows, trickle
 from rainband import RetryLater
 from rainband.streams import StreamBuilder
-from rainband.watermarks.hold_limit import NO_WAIT, HoldLimit
 from rainband.windows import Tumbling
+from rainband.worker.watermarks.hold_limit import NO_WAIT, HoldLimit
 
 WORLD = SimpleNamespace()
 MB = 1 << 20

@@ -8,7 +8,7 @@ import pytest
 
 from kit.bench import Bench
 from kit.parts import Poison, ReliableNumbers, Sink
-from rainband.clock import Clock
+from rainband.core.clock import Clock
 from rainband.errors import FailTuple
 from rainband.topology.builder import TopologyBuilder
 from rainband.topology.components import Bolt

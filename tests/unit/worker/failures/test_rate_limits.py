@@ -22,7 +22,7 @@ from rainband import (
     TopologyBuilder,
     UsageError,
 )
-from rainband.metrics.user import UserMetrics
+from rainband.core.metrics.user import UserMetrics
 from rainband.sources import IterableSpout
 from rainband.streams import StreamBuilder, run_stream
 from rainband.worker.rate_limits.call_rate import CallRate

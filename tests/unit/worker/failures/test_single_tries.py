@@ -8,7 +8,7 @@ import pytest
 
 from kit.bench import Bench
 from kit.parts import Numbers
-from rainband.clock import VirtualClock
+from rainband.core.clock import VirtualClock
 from rainband.topology.builder import TopologyBuilder
 from rainband.topology.components import Bolt
 from rainband.topology.context import TopologyContext

@@ -11,9 +11,8 @@ from rainband.acker.tree import Tree
 from rainband.acker.unacked import UnackedRows
 from rainband.errors import EmitRefused, RainbandError
 from rainband.groupings.choosers import All, Custom, Direct, Global
-from rainband.state.tables import Call
+from rainband.state.backend.tables import Call
 from rainband.topology.tuples import Source, Tuple
-from rainband.watermarks.progress import AHEAD_MAX_S
 from rainband.worker.flow.emitters import ManualEmitter, SpoutEmitter
 from rainband.worker.flow.outputs import OutputStream, Route
 from rainband.worker.flow.run_queue import RunQueue
@@ -23,6 +22,7 @@ from rainband.worker.flow.task_setup import TaskSetup
 from rainband.worker.flow.transaction_emitter import TransactionEmitter
 from rainband.worker.offloop.call import CURRENT_CALL, OffLoopCall
 from rainband.worker.offloop.emits import OffLoopEmitter, delayed_ack
+from rainband.worker.watermarks.progress import AHEAD_MAX_S
 
 SOURCE = Source("rows", "default", 1, ("n",))
 UNROUTABLE = -1

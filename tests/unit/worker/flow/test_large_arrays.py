@@ -4,10 +4,10 @@ import numpy as np
 import pytest
 
 from rainband import Bolt, LocalCluster, Spout, TopologyBuilder
-from rainband.messaging.frames import DATA, FRAME_BYTES_MAX
-from rainband.messaging.links import Links
-from rainband.messaging.memory_network import MemoryHub
-from rainband.messaging.values import decode_rows, encode_large_rows
+from rainband.messaging.codec.values import decode_rows, encode_large_rows
+from rainband.messaging.links.frames import DATA, FRAME_BYTES_MAX
+from rainband.messaging.links.memory_network import MemoryHub
+from rainband.messaging.links.pool import Links
 
 RECEIVED = []
 

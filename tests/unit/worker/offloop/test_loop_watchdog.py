@@ -10,7 +10,7 @@ import pytest
 from kit.bench import Bench
 from kit.parts import ReliableNumbers
 from rainband.aggregates import Count
-from rainband.clock import SystemClock
+from rainband.core.clock import SystemClock
 from rainband.sources import IterableSpout
 from rainband.topology.builder import TopologyBuilder
 from rainband.topology.components import Bolt, MailboxBolt, StatefulBolt

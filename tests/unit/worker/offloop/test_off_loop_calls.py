@@ -11,14 +11,14 @@ import pytest
 from kit.bench import Bench, placing
 from kit.parts import Numbers, Pass, ReliableNumbers, Sink
 from rainband import run_topology
-from rainband.clock import Clock
+from rainband.core.clock import Clock
 from rainband.records.placement import Slot, TopologyStatus
 from rainband.topology.builder import TopologyBuilder
 from rainband.topology.components import Bolt, ManualBolt, Spout
 from rainband.topology.context import TopologyContext
 from rainband.topology.tuples import Tuple
+from rainband.worker.host_interface import Surroundings
 from rainband.worker.reporting.diagnostics import StuckCalls
-from rainband.worker.surroundings import Surroundings
 from rainband.worker.worker import Worker
 
 

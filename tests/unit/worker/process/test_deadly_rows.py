@@ -13,8 +13,8 @@ import pandas as pd
 import pytest
 
 from rainband.errors import FailTuple, FailWorker
-from rainband.host.directories import EXECUTING, forget_executing, was_unproven
-from rainband.worker.process.deadly_rows import CAREFUL_S, REFUSING_S, ExecutingRows, row_of, rows_in
+from rainband.runtime.host.directories import EXECUTING, forget_executing, was_unproven
+from rainband.worker.process.poison_rows import CAREFUL_S, REFUSING_S, ExecutingRows, row_of, rows_in
 
 
 class Process:

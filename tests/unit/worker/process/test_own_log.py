@@ -5,7 +5,7 @@ import logging
 
 import pytest
 
-from rainband.logs.lines import USER_ERRORS
+from rainband.core.logs.lines import USER_ERRORS
 from rainband.worker.process.own_log import OwnLog
 
 

@@ -12,13 +12,13 @@ import zmq
 from zmq.utils.monitor import recv_monitor_message
 
 from kit.clusters import word_count
-from rainband.clock import SystemClock
+from rainband.core.clock import SystemClock
 from rainband.errors import NotAllowed, UsageError
-from rainband.host.control import ControlServer
-from rainband.host.directories import write_control
-from rainband.host.messages import Assign, Hello
 from rainband.records.placement import Assignment, Executor, Placement, Slot, TopologyStatus
 from rainband.records.questions import AskStacks, StacksText
+from rainband.runtime.host.control import ControlServer
+from rainband.runtime.host.directories import write_control
+from rainband.runtime.host.messages import Assign, Hello
 from rainband.supervisor.processes import worker_command
 from rainband.worker.process.arguments import WorkerArguments
 from rainband.worker.process.logfile import LogFile

@@ -11,7 +11,7 @@ import pytest
 
 from rainband import Bolt, LocalCluster, TopologyBuilder
 from rainband.cli.commands.profile import lines
-from rainband.client.profile import joined_profiles
+from rainband.client.monitoring.profile import joined_profiles
 from rainband.records.questions import CurrentLogLevel, Profile, ProfiledStack
 from rainband.sources import IterableSpout
 from rainband.streams import StreamBuilder

@@ -4,10 +4,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from rainband.host.directories import NO_REUSE, forget_executing
-from rainband.host.messages import Assign, CheckpointDone
 from rainband.records.placement import Assignment, Executor, Placement, Slot, TopologyStatus
-from rainband.supervisor import slot
+from rainband.runtime.host.directories import NO_REUSE, forget_executing
+from rainband.runtime.host.messages import Assign, CheckpointDone
+from rainband.supervisor.slots import slot
 from rainband.worker.process.reuse import ProcessReuse
 from rainband.worker.shell import WorkerShell
 

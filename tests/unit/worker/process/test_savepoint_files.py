@@ -6,12 +6,12 @@ import shutil
 
 import pytest
 
-from rainband.checkpoints.pieces import LAST, framed
 from rainband.errors import ClusterUnavailable, StoreError
-from rainband.host.directories import database_path, warm_directory
-from rainband.host.sent_files import note_sent
 from rainband.records.checkpoints import Checkpoint, Selection
 from rainband.records.requests import Piece
+from rainband.runtime.checkpoints.pieces import LAST, framed
+from rainband.runtime.host.directories import database_path, warm_directory
+from rainband.runtime.host.sent_files import note_sent
 from rainband.worker.process import savepoint_files
 from rainband.worker.process.savepoint_files import SavepointFiles
 from rainband.worker.process.warm_up import take_over

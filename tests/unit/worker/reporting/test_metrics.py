@@ -7,7 +7,7 @@ import pytest
 from kit.bench import Bench
 from kit.parts import Numbers, Pass, Sink
 from rainband import Bolt, DirectStream, LocalCluster, Spout, State, StatefulBolt, TopologyContext, Tuple
-from rainband.metrics.histogram import bucket_of
+from rainband.core.metrics.histogram import bucket_of
 from rainband.records.heartbeats import TaskCount
 from rainband.topology.builder import TopologyBuilder
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from kit.bench import Bench, placing
 from kit.parts import ReliableNumbers, Sink
-from rainband.host.messages import PeerLoading
-from rainband.messaging.memory_network import Fate
+from rainband.messaging.links.memory_network import Fate
+from rainband.runtime.host.messages import PeerLoading
 from rainband.topology.builder import TopologyBuilder
 from rainband.worker.reporting.diagnostics import (
     ASKED_S,

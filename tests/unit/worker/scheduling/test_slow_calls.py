@@ -3,10 +3,10 @@
 import pytest
 
 from rainband import Bolt, ManualBolt, Spout, State, StatefulBolt, TopologyBuilder
-from rainband.clock import VirtualClock
-from rainband.messaging.memory_network import MemoryHub
+from rainband.core.clock import VirtualClock
+from rainband.messaging.links.memory_network import MemoryHub
 from rainband.records.placement import Assignment, Placement, Slot, TopologyStatus
-from rainband.worker.surroundings import Surroundings
+from rainband.worker.host_interface import Surroundings
 from rainband.worker.worker import Worker
 
 STEP_S = 0.5

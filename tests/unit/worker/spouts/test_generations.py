@@ -11,16 +11,16 @@ import msgspec
 import pytest
 
 from rainband import LocalCluster, ReliableSpout, Spout, State, StatefulBolt, TopologyBuilder, TopologyContext, Tuple
-from rainband.checkpoints.files import MemoryStateFiles
-from rainband.checkpoints.pieces import END
-from rainband.clock import VirtualClock
+from rainband.core.clock import VirtualClock
 from rainband.errors import StoreError
-from rainband.messaging.memory_network import MemoryHub
+from rainband.messaging.links.memory_network import MemoryHub
 from rainband.records.placement import Assignment, Placement, Slot, TopologyStatus
+from rainband.runtime.checkpoints.files import MemoryStateFiles
+from rainband.runtime.checkpoints.pieces import END
 from rainband.topology.graph import Topology
-from rainband.worker.checkpointing.savepoints import saved_records
+from rainband.worker.checkpointing.restore.savepoints import saved_records
+from rainband.worker.host_interface import Surroundings
 from rainband.worker.offloop import calls
-from rainband.worker.surroundings import Surroundings
 from rainband.worker.tasks.local_task import LocalTask
 from rainband.worker.worker import Worker
 

@@ -8,8 +8,8 @@ import msgspec
 
 from kit.bench import Bench
 from kit.parts import ReliableNumbers, Sink
-from rainband.cluster.positions import MemoryPositions
 from rainband.records.placement import TopologyStatus
+from rainband.runtime.host.positions import MemoryPositions
 from rainband.topology.builder import TopologyBuilder
 
 

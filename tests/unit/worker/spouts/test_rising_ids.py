@@ -3,12 +3,12 @@
 import pytest
 
 from rainband import ReliableSpout, State, StatefulBolt, TopologyBuilder
-from rainband.checkpoints.files import MemoryStateFiles
-from rainband.clock import VirtualClock
-from rainband.host.messages import CheckpointDone
-from rainband.messaging.memory_network import MemoryHub
+from rainband.core.clock import VirtualClock
+from rainband.messaging.links.memory_network import MemoryHub
 from rainband.records.placement import Assignment, Placement, Slot, TopologyStatus
-from rainband.worker.surroundings import Surroundings
+from rainband.runtime.checkpoints.files import MemoryStateFiles
+from rainband.runtime.host.messages import CheckpointDone
+from rainband.worker.host_interface import Surroundings
 from rainband.worker.worker import Worker
 
 

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from rainband import Bolt, LocalCluster, Spout, TopologyBuilder
 from rainband.cli.text.failures import side_notes
-from rainband.metrics.proofs import of_reports
+from rainband.runtime.health.checks import of_reports
 from rainband.sources import IterableSpout
 from rainband.worker.offloop.call import CURRENT_CALL
 from rainband.worker.spouts.off_loop import GIVE_WAY_S

@@ -5,7 +5,7 @@ import pytest
 from kit.bench import Bench
 from kit.parts import Numbers, Pass, Poison, Twice
 from rainband import TopologyBuilder
-from rainband.messaging import frames
+from rainband.messaging.links import frames
 
 
 def chain(bad, ackers=None):

@@ -1,0 +1,1 @@
+"""Backs up a cluster's topologies, and restores them on another one."""

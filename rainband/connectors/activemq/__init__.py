@@ -1,0 +1,1 @@
+"""ActiveMQ Classic and Artemis, over STOMP."""

@@ -1,0 +1,1 @@
+"""Files, on this host or behind an fsspec URL."""

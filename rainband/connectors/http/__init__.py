@@ -1,0 +1,1 @@
+"""HTTP: rows that are posted to a job, and rows that it posts."""

@@ -1,0 +1,1 @@
+"""What all other packages build on: time, settings, logs, files and counters."""

@@ -1,0 +1,1 @@
+"""The instruments that tasks count with, and their sums for people. Pure."""

@@ -1,0 +1,1 @@
+"""Small functions that compiled code replaces by their twins in C."""

@@ -1,0 +1,1 @@
+"""Makes Arrow arrays, and writes them as Parquet."""

@@ -1,0 +1,1 @@
+"""What only JSON needs. `decoding.py` parses it, and `arrow_json/` has the code in C."""

@@ -1,0 +1,1 @@
+"""Avro and Protobuf, and the schema registry."""

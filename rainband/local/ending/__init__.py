@@ -1,0 +1,1 @@
+"""Ends a local run without losing the rows that exist nowhere else."""

@@ -1,0 +1,1 @@
+"""Encodes the values of rows, so that they arrive with exactly their types."""

@@ -1,0 +1,1 @@
+"""Carries messages between workers, each once and in order."""

@@ -1,0 +1,1 @@
+"""Requests to Nimbus and to supervisors, and their answers."""

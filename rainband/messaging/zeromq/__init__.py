@@ -1,0 +1,1 @@
+"""Creates ZeroMQ's sockets, finds their addresses, and decides who may connect."""

@@ -1,0 +1,1 @@
+"""The store and the election in ZooKeeper, for several Nimbuses."""

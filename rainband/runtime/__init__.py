@@ -1,0 +1,1 @@
+"""The parts of the engine that several of its processes use."""

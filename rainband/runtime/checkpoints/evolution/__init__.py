@@ -1,0 +1,1 @@
+"""What follows if new code reads stored values differently."""

@@ -1,0 +1,86 @@
+"""Decides whether a finished spout reads again after a restore. Pure.
+
+A history never does. Any other without a position can only start over, with the same rows as before, or new ones:
+
+    its rows reach no state or sink that continues, or only tables      it starts over
+    a rescaling, or an edit of keys                                     it stays finished
+    its source has only new rows, as a queue does                       it starts over
+    the spout is unchanged, and the job has not ended                   it stays finished
+    otherwise                                                           refused if it feeds state: the user chooses
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from rainband.runtime.compatibility.mapping import StateMapping
+from rainband.topology.plan import ComponentPlan, InputPlan, Plan
+from rainband.topology.rules.succession import is_history
+
+
+def stays_finished(mapping: StateMapping, old: ComponentPlan, has_job_ended: bool) -> bool:
+    """Whether the successor of a finished spout emits nothing. After `has_job_ended`, a start is the job's next run."""
+    new = mapping.new.components[mapping.component(old.id)]
+    is_same_seed = not old.seeks and old.digest == new.digest
+    if is_history(mapping.new, new.id) and (is_history(mapping.old, old.id) or is_same_seed):
+        return True  # its successor has read whatever it has gained since
+    if old.seeks or new.seeks or not any(_find_keepers(mapping, new)):
+        return False
+    if mapping.is_same_version:
+        return True
+    if new.has_only_new_rows:
+        return False
+    return mapping.is_confirmed(old.id) or (old.digest == new.digest and not has_job_ended)
+
+
+def find_repeated_rows(mapping: StateMapping, old: ComponentPlan) -> Iterator[tuple[str, str]]:
+    """Yield the problem and its fix if a finished spout starts over, and state may count its rows again."""
+    for new in [] if old.seeks else _list_successors(mapping, old):
+        holder = next((bolt.id for bolt in _find_keepers(mapping, new) if mapping.keeps_state(bolt.id)), "")
+        if not holder or new.has_only_new_rows:
+            continue
+        choices = [
+            f"If all its rows are new now, use --drop-state {old.id}",
+            "To compute everything again, use --drop-state '*'",
+        ]
+        if not new.seeks:
+            rename = f"use --rename-state {old.id}={new.id}"
+            step = mapping.advise_keeping(old.id) if mapping.component(old.id) else rename
+            choices.append(f"To leave it finished, {step}")
+        problem = f"the spout '{old.id}' has finished without a position, so '{holder}' may count its rows again"
+        yield problem, ". ".join(choices)
+
+
+def _list_successors(mapping: StateMapping, old: ComponentPlan) -> list[ComponentPlan]:
+    """Return the spout that continues this one, or else the new ones that differ from it only by their name."""
+    if successor := mapping.component(old.id):
+        return [mapping.new.components[successor]]
+    if (old.id, "") in mapping.dropped:
+        return []
+    continued = set(map(mapping.component, mapping.old.components))
+    return [new for new in mapping.new.components.values() if new.id not in continued and new.digest == old.digest]
+
+
+def _find_keepers(mapping: StateMapping, spout: ComponentPlan) -> Iterator[ComponentPlan]:
+    """Yield the old bolts whose state or output continues, and to which the rows of a new spout are added."""
+    fed = _find_fed(mapping.new, spout.id)
+    for name, old in sorted(mapping.old.components.items()):
+        if mapping.component(name) in fed and (mapping.keeps_state(name) or old.sink_key is not None):
+            yield old
+
+
+def _find_fed(plan: Plan, spout: str) -> set[str]:
+    """Return the bolts that the rows of a spout reach, up to any table, in which a row only replaces its old self."""
+    reached = [spout]
+    for name in reached:  # which grows
+        for bolt in plan.components.values():
+            is_fed = any(source.component == name and not _fills_table(bolt, source) for source in bolt.inputs)
+            if is_fed and bolt.id not in reached:
+                reached.append(bolt.id)
+    return set(reached)
+
+
+def _fills_table(bolt: ComponentPlan, source: InputPlan) -> bool:
+    if source.is_side:
+        return bool(bolt.table_states)
+    return bolt.order_facts is not None and source.stream in bolt.order_facts.table_streams

@@ -1,0 +1,90 @@
+"""Decides what becomes of the tables of a topology that starts from an older state than its sinks have seen. Pure.
+
+A table that the topology owns is rewritten if SQL steps hold every row of it. Until the first checkpoint, each start of
+the sink empties it, and each start of those steps asks them for all their rows. From then on, the requests or the rows
+are part of the checkpoints. So a crash at any moment leaves nothing half done.
+
+Any other table is left alone, and is *suspect* unless a replay of the sources makes it right.
+"""
+
+from __future__ import annotations
+
+from rainband.errors.passwords import without_passwords
+from rainband.records.checkpoints import EVERYTHING, Checkpoint
+from rainband.runtime.compatibility.mapping import StateMapping
+from rainband.topology.plan import ComponentPlan, Plan
+
+
+def incomplete_steps(start: Checkpoint | None, plan: Plan) -> tuple[str, ...]:
+    """The steps that do not know all rows which were written to their table, if `plan` starts from `start`."""
+    steps = {step for sink in _sinks(plan) if sink.table is not None for step in sink.table.steps}
+    if start is None or not steps or EVERYTHING in start.dropped:
+        return ()
+    mapping = StateMapping(start, plan)
+    spoilt = {name for name, _ in mapping.dropped} | {*(start.lineage.incomplete if start.lineage else ())}
+    return tuple(sorted(steps - {mapping.component(name) for name in mapping.old.components if name not in spoilt}))
+
+
+def rewritten_sinks(start: Checkpoint | None, plan: Plan) -> dict[str, tuple[str, ...]]:
+    """The sinks whose tables are rewritten, each with the steps that hold its rows."""
+    if start is None or not start.goes_back or EVERYTHING in start.dropped:
+        return {}
+    incomplete = set(incomplete_steps(start, plan))
+    return {
+        sink.id: sink.table.steps
+        for sink in _sinks(plan)
+        if sink.table is not None and sink.table.steps and incomplete.isdisjoint(sink.table.steps)
+        # Such a spout refuses to go back, so the table would stay at the older state.
+        if not any(spout.forgets_committed for spout in _spouts_of(sink, plan))
+    }
+
+
+def suspect_sinks(start: Checkpoint | None, plan: Plan, has_other_code: bool) -> set[str]:
+    """The sinks whose tables may stay wrong. `has_other_code`: the results since `start` came from another version."""
+    rewritten, found = rewritten_sinks(start, plan), set()
+    for sink in _sinks(plan):
+        table = sink.table
+        replays = not has_other_code and all(spout.seeks for spout in _spouts_of(sink, plan))
+        catches_up = table is not None and table.only_replaces and replays
+        if sink.id not in rewritten and not catches_up and (table is None or table.name):
+            found.add(sink.id)
+    return found
+
+
+def table_of(sink: ComponentPlan) -> str:
+    """What users call the destination of a sink."""
+    if sink.table is None:
+        return f"the output of `{sink.id}`"
+    return f"the table '{without_passwords(sink.table.name)}' of `{sink.id}`"
+
+
+def why_suspect(sink: ComponentPlan) -> str:
+    harm = "may keep rows that the topology no longer knows about" if sink.sink_key else "may contain duplicates"
+    return f"{table_of(sink)} {harm}, because the topology has gone back to an older state"
+
+
+def warn_of_lost_calls(plan: Plan, since: str) -> list[str]:
+    """Return a warning for each bolt whose functions have changed its state, because no source repeats those calls."""
+    return [
+        f"{plan.labels.get(bolt.id, bolt.id)} loses any changes that calls have made since {since}, although they were "
+        "answered. A caller that repeats one of them gets a new answer"
+        for bolt in plan.components.values()
+        if bolt.is_changed_by_calls
+    ]
+
+
+def warn_of_calls_after(savepoint: Checkpoint) -> list[str]:
+    """Return the warnings for a start from a savepoint. No call can have followed the one that ended its topology."""
+    return [] if savepoint.is_final else warn_of_lost_calls(Plan.decode(savepoint.plan), "the savepoint")
+
+
+def how_to_mend(topology: str) -> str:
+    return f"Repair or refill it, and then run: rainband activate {topology} --accept-tables"
+
+
+def _sinks(plan: Plan) -> list[ComponentPlan]:
+    return [one for one in plan.components.values() if one.sink_key is not None]
+
+
+def _spouts_of(sink: ComponentPlan, plan: Plan) -> list[ComponentPlan]:
+    return [one for one in plan.components.values() if one.kind == "spout" and sink.id in plan.downstream(one.id)]

@@ -1,0 +1,1 @@
+"""Plans GROUP BY, OVER, ORDER BY and windows."""

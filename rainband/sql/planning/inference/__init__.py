@@ -1,0 +1,1 @@
+"""Infers the columns of a file, and refuses the guesses that would mislead."""

@@ -1,0 +1,1 @@
+"""Turns subqueries into joins."""

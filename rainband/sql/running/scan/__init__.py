@@ -1,0 +1,1 @@
+"""Reads a source in large batches, and decodes them into Arrow tables."""

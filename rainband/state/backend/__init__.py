@@ -1,0 +1,1 @@
+"""The tables behind `State`, `ListState` and `MapState`, and calls as transactions over them."""

@@ -1,0 +1,1 @@
+"""What the methods of streams record. Nothing here runs."""

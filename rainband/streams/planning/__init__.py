@@ -1,0 +1,1 @@
+"""Turns the graph of steps into bolts."""

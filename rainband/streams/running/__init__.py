@@ -1,0 +1,1 @@
+"""The bolts and operators that run steps."""

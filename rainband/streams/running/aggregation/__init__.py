@@ -1,0 +1,1 @@
+"""The aggregates of keyed streams and windows."""

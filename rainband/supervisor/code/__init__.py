@@ -1,0 +1,1 @@
+"""Brings a topology's code and requirements to this host, and checks that they load."""

@@ -1,0 +1,1 @@
+"""Copies and searches the logs of workers."""

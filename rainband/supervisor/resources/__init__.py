@@ -1,0 +1,1 @@
+"""What this host offers, and how its cores, GPUs and memory are shared."""

@@ -1,0 +1,1 @@
+"""Users' code as data: its pickles, its files and its bytecode."""

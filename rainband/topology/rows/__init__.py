@@ -1,0 +1,1 @@
+"""The forms of rows besides plain tuples, and what is computed from their fields."""

@@ -1,0 +1,1 @@
+"""The forms of steps and connectors, and the SQL that they read and write."""

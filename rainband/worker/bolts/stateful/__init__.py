@@ -1,0 +1,1 @@
+"""Runs each call as a transaction over the state of its key."""

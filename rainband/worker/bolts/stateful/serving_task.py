@@ -1,0 +1,145 @@
+"""Makes one call of a served function, as a transaction on the state of its key: see served_calls.py."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from math import isfinite
+from typing import Any
+
+from rainband.errors import UsageError, ValueRefused
+from rainband.groupings.hashing import plain_key
+from rainband.state.disk.stored import group_of
+from rainband.topology.components import overrides
+from rainband.topology.tuples import Tuple
+from rainband.worker.bolts.stateful.processor import TransactionProcessor
+from rainband.worker.bolts.stateful.served_keys import KeyTypeCheck
+from rainband.worker.tasks.local_task import LocalBolt
+
+
+class InvalidRequest(UsageError):
+    """A step cannot take the values of a request, such as text for a sum."""
+
+
+class ServingTask:
+    """A task of a bolt that serves `functions`. All tasks of that bolt in one worker share `key_check`."""
+
+    def __init__(self, local: LocalBolt, key_check: KeyTypeCheck) -> None:
+        processor = local.runner.processor
+        assert isinstance(processor, TransactionProcessor)
+        self.task = local.task
+        self.bolt = local.instance
+        self.functions = {served.name: served for served in self.bolt._served}
+        self.context = local.context
+        self.plan = local.context.plan.components[local.component]
+        self.processor = processor
+        self.call = processor.state.call
+        self.key_check = key_check
+        key_check.processors.append(processor)
+        answers = {served.state for served in self.bolt._served if served.once}
+        processor.time.expiry.real_time_tables = answers
+        self.tables = [table for table in processor.state.tables.values() if table.name not in answers]
+        # A preview fires no timers, so with them it could show a state that never exists.
+        if processor.time.in_order and not overrides(self.bolt, "on_timer"):
+            processor.time.index_by_key()
+
+    def answer(self, function: str, args: str) -> tuple[str, str]:
+        """Return the kind and the text of the reply. No error of a call reaches the rows."""
+        served = self.functions[function]
+        self.processor.task.run_queue.current_task[0] = self.task
+        try:
+            request = served.parse(args, self.bolt, self.plan.key_fields)
+            key = plain_key(request.key)
+            owner = self.plan.owners[group_of(key, self.plan.key_groups)] if self.plan.key_fields else 0
+            if owner != self.context.task_index:
+                return "moved", str(owner)
+            self.key_check.check(key, self.processor)
+            if served.once and (stored := self._find_answer(served, key, request)) is not None:
+                return "result", stored
+        except (UsageError, ValueRefused) as error:
+            return "invalid", str(error)
+        except Exception as error:  # such as that of a model's validator
+            return self._fail(function, error)
+        try:
+            return "result", self._run(served, key, request)
+        except InvalidRequest as error:
+            return "invalid", str(error)
+        except Exception as error:
+            return self._fail(function, error)
+
+    def _fail(self, function: str, error: Exception) -> tuple[str, str]:
+        """The caller gets only the type of the error, whose message may quote the state."""
+        self.context.report_error(error)
+        return "error", f"{function} raised {type(error).__name__}. See: rainband errors {self.context.topology}"
+
+    def _run(self, served: Any, key: object, request: Any) -> str:
+        latest = self.call.latest
+        try:
+            self._begin(key)
+            text: str = served.run(self.bolt, request.value)
+            if served.once:
+                self.call.commit()
+        finally:
+            self.call.rollback()
+            self.call.latest = latest
+        if served.once:  # no snapshot can come between the two commits
+            self._use_answers(served, key, lambda answers: answers.update({request.id: (request.digest, text)}))
+            if self.processor.has_due:
+                self.processor.task.run_queue.mark_ready(self.processor.task)
+        return text
+
+    def _begin(self, key: object) -> None:
+        """Begin a transaction. In a sorted bolt, it first executes the waiting rows of the key, except failing ones."""
+        operator = self.processor.state.operator
+        waiting = self.processor.time.list_waiting(key)
+        time = self._find_time()
+        while True:
+            self.call.begin(key, time)
+            if operator is not None:
+                operator._begin_served_call()
+            failed = next((tup for tup in waiting if not self._preview(tup)), None)
+            if failed is None:
+                return
+            self.call.rollback()
+            waiting = [tup for tup in waiting if tup is not failed]
+
+    def _preview(self, tup: Tuple) -> bool:
+        emitter, latest = self.processor.emitter, self.call.latest
+        self.call.time = max(self.call.time, tup.time)
+        emitter.active, emitter.at_once = True, False
+        try:
+            getattr(self.bolt, "_preview", self.processor.callbacks.execute)(tup)
+        except Exception:  # it is reported in its own turn
+            return False
+        finally:
+            emitter.active = False
+            emitter.drop()
+            self.call.latest = latest
+        return True
+
+    def _find_time(self) -> float:
+        """State ages by the clock of the rows, which a call must not move."""
+        time, waits = self.processor.time, self.processor.state.waits
+        if time.expiry.is_on_wall_clock:
+            return waits.wall()
+        clocks = [time.input_watermark, time.last_input, *[table.clock for table in self.tables]]
+        return max(filter(isfinite, clocks), default=waits.wall())
+
+    def _find_answer(self, served: Any, key: object, request: Any) -> str | None:
+        """Raises UsageError if the id was used for another request."""
+        stored = self._use_answers(served, key, lambda answers: answers.get(request.id))
+        if stored is not None and stored[0] != request.digest:
+            raise UsageError(f"the {served.once} {request.id:.80} was already used for another request")
+        return None if stored is None else str(stored[1])
+
+    def _use_answers(self, served: Any, key: object, use: Callable[[Any], Any]) -> Any:
+        """Answers age in real time, because a backlog may pass hours of event time before a caller retries."""
+        call, latest, wall = self.call, self.call.latest, self.processor.state.waits.wall()
+        self.processor.time.expiry.expire_in_real_time(self.processor.state.tables[served.state], wall)
+        call.begin(key, wall)
+        try:
+            result = use(getattr(self.bolt, served.state))
+            call.commit()
+            return result
+        finally:
+            call.rollback()
+            call.latest = latest

@@ -1,0 +1,1 @@
+"""The processors of bolts that keep no state."""

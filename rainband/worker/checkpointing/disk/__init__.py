@@ -1,0 +1,1 @@
+"""Checkpoints of state that is on disk."""

@@ -1,0 +1,1 @@
+"""Restores a worker's tasks from a checkpoint, or redistributes a savepoint among them."""

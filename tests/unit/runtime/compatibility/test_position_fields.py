@@ -1,0 +1,149 @@
+"""The tasks of a spout never get each other's offsets, and spouts with partitions still change their tasks."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from kit.appended import ROWS
+from rainband import Bolt, LocalCluster, RainbandError, Refused, ReliableSpout, State, StatefulBolt, TopologyBuilder
+from rainband.runtime.compatibility.position_fields import find_common_fields, list_fields
+from rainband.worker.spouts import local_spout
+
+
+@pytest.mark.parametrize(
+    ("position", "fields"),
+    [
+        ({"offset": 7}, ("offset",)),
+        ({"line": 7, "file": "a.csv"}, ("file", "line")),
+        ({"shard-0": 7}, ()),
+        ({0: 7}, ()),
+        ({"page": 3, "row": 7}, ("page", "row")),
+        ({"last-id": 3, "s3_key": "a"}, ("last-id",)),
+        ({}, ()),
+        (7, ()),
+    ],
+)
+def test_fields_are_told_from_partitions(position, fields):
+    assert list_fields(position) == fields
+
+
+@pytest.mark.parametrize(
+    ("positions", "declared", "fields"),
+    [
+        ([{"page": 3, "row": 7}, {"page": 1, "row": 9}], (), ("page", "row")),
+        ([{"page": 3, "cursor": "x"}, {"page": 3}, {"done": True}], (), ("page",)),
+        ([{"page": 3}, {}, None], (), ("page",)),
+        ([{"east": 3, "north": 1}, {"west": 7}], (), ()),
+        ([{"east": 3, "west": 7}], (), ("east", "west")),
+        ([{"east": 3, "west": 7}], ("east", "west"), ()),
+        ([{"p0": 3, "p1": 0}, {"p0": 0, "p1": 7}], (), ()),
+    ],
+)
+def test_words_are_partitions_if_they_are_declared_or_belong_to_one_task(positions, declared, fields):
+    spout = SimpleNamespace(has_own_position=True, reads={"region": declared})
+    assert find_common_fields(spout, list(map(list_fields, positions))) == fields
+
+
+class Shards(ReliableSpout):
+    """Each task reads the list with its index, and names its offset by each word of the pattern `key`."""
+
+    outputs = ("shard", "row")
+    offset = 0
+
+    def __init__(self, key, server):
+        self.key = key
+        self.server = server
+
+    def reads_from(self):
+        return {"server": self.server}
+
+    def open(self, context):
+        self.shard = context.task_index
+        self.key = self.key.format(self.shard)
+
+    def next_tuple(self):
+        for row in ROWS[self.shard][self.offset :]:
+            self.emit([self.shard, row], message_id=self.offset)
+            self.offset += 1
+
+    def position(self):
+        return dict.fromkeys(self.key.split(), self.offset)
+
+    def seek(self, position):
+        self.offset = position.get(self.key.split()[0], 0)
+
+
+class Note(Bolt):
+    def execute(self, tup):
+        ROWS["seen"].append(tup["row"])
+
+
+class NoteWithState(Note, StatefulBolt):
+    unused = State(0)
+
+
+@pytest.fixture(params=[Note, NoteWithState], ids=["stateless", "stateful"])
+def deploy(request):
+    """Return a function that deploys the job, and then lets it read a new row of each shard."""
+
+    def deploy(tasks, key="offset", server="old", **options):
+        builder = TopologyBuilder("job", config={"topology.spout.wait.ms": 500})
+        builder.set_spout("shards", Shards(key, server), tasks)
+        builder.set_bolt("note", request.param()).fields_grouping("shards", ["shard"])
+        running = cluster.submit(builder.create_topology(), replace=True, **options)
+        for shard in range(tasks):
+            ROWS[shard].append(f"{shard}-{len(ROWS[shard])}")
+        cluster.advance(3)
+        return running
+
+    ROWS.clear()
+    ROWS[0] = ["first", "second"]
+    with LocalCluster(virtual_clock=True) as cluster:
+        yield deploy
+
+
+def has_seen_each_row_once():
+    return sorted(ROWS["seen"]) == sorted(ROWS[0] + ROWS[1] + ROWS[2])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("before", "after"), [(1, 2), (2, 3), (2, 1)])
+def test_other_tasks_cannot_share_an_offset(deploy, before, after):
+    deploy(before)
+    with pytest.raises(Refused, match=r"position\(\) returns 'offset'.*--keep-state shards"):
+        deploy(after)
+    deploy(before)
+    assert has_seen_each_row_once()
+
+
+@pytest.mark.slow
+def test_a_savepoint_that_lists_no_fields_is_checked_too(deploy, monkeypatch):
+    monkeypatch.setattr(local_spout, "list_fields", lambda *_: ())
+    deploy(2, key="page row")
+    with pytest.raises(RainbandError, match=r"returns 'page', 'row'.*--keep-state shards"):
+        deploy(3, key="page row")
+    deploy(2, key="page row")
+    assert has_seen_each_row_once()
+    assert deploy(3, key="page row", keep_state=["shards"]).statistics().components["shards"].tasks == 3
+
+
+@pytest.mark.slow
+def test_a_rebalance_is_refused_and_the_user_may_overrule(deploy):
+    running = deploy(2, key="page row")
+    with pytest.raises(Refused, match="shards cannot have 3 tasks"):
+        running.rebalance(parallelism={"shards": 3})
+    assert deploy(3, keep_state=["shards"]).statistics().components["shards"].tasks == 3
+
+
+@pytest.mark.slow
+def test_tasks_keep_their_offsets_at_another_address(deploy):
+    deploy(2)
+    deploy(2, server="new")
+    assert has_seen_each_row_once()
+
+
+@pytest.mark.slow
+def test_partitions_go_to_more_tasks(deploy):
+    deploy(1, key="shard-{}")
+    deploy(3, key="shard-{}")
+    assert has_seen_each_row_once()
