@@ -7,7 +7,7 @@ it: from a background thread in real time, or, with a virtual clock, in the call
 time pass. Commands also drive it from their own thread, but in real time (`cli/local/foreground.py`). With
 `processes=True` it starts the real daemons instead. `recording` is how tests see what a topology does. `callers_alarm`
 lets a test's time limit end a run.
-Before a cluster closes, an `ending` finishes the rows that exist nowhere else: `pushed_rows` and `row_drain`.
+Before a cluster closes, `ending/` finishes the rows that exist nowhere else.
 
 Invariants
 - There is no second engine: the code that runs here also runs in worker processes. Each task has its own copy of its

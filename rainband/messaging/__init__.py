@@ -1,24 +1,16 @@
 """messaging: encodes values, links workers, and sends requests to Nimbus.
 
-The layers, each of which uses only those above it:
-
-    packing   writes small plain rows at their emit, and reads them
-    values    encodes all other rows, and decodes them to equal values of the same types
-    frames    the format of one frame
-    link      numbers, receipts, repeats and limits between this process and one peer; pure
-    links     all links of a worker, and the process behind each address; pure
+    codec/    writes the values of rows, and decodes them to equal values of the same types
+    links/    numbers, confirms and repeats the frames between two workers
+    rpc/      typed requests to Nimbus and to supervisors, and their answers
+    zeromq/   creates all sockets, and follows the names of hosts
     keys      CURVE keys, which decide who may connect
-    sockets   creates all ZeroMQ sockets
-    resolver  looks up host names in the background
-    outgoing  one socket for each peer, which follows the peer's name
-    network   sends frames over ZeroMQ or in memory
-    rpc       typed requests to Nimbus and their answers
 
 Invariants. While two incarnations are both alive, every message between them arrives exactly once, and in order within
 its kind. When one dies, the other gets back the roots of all messages that may not have arrived. A message that
 violates the protocol is dropped and counted. The only exception that a peer can cause here is WireError. Every queue is
-bounded, and so is every map whose keys come from other processes. Only this package and `host` import `zmq`, and
-nothing here depends on bolts.
+bounded, and so is every map whose keys come from other processes. Only this package and `runtime/host` import `zmq`,
+and nothing here depends on bolts.
 
 A fixed set of types travels, and the receiver gets exactly what was sent. Five functions of `codec/packing.py` have
 twins in C (`codec/packing.h`), which `setup.py` lets mypyc call in their place. So they cost no Python call, and need

@@ -8,7 +8,8 @@ call raises, its changes are simply dropped: there is nothing to undo, and value
     bolt.execute(tup)              # self.visits += 1 reads and writes through the table 'visits'
     call.commit()                  # or call.rollback()
 
-Nothing here depends on workers or clocks. The caller passes `time`.
+`backend/` has the tables and calls, `copying/` gives a call its own copy of a value, and `disk/` the tables that exceed
+the memory budget. Nothing here depends on workers or clocks. The caller passes `time`.
 
 The emits of a call also wait until it has returned. So a failed call can be tried again in place, without an undo.
 

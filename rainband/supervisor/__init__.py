@@ -1,8 +1,9 @@
 """supervisor: runs the right worker on each slot of this host.
 
 A supervisor owns the slots of one host, and Nimbus decides which topology belongs on each slot. This package fetches
-the code (localizer), starts one worker process per slot (processes), and drives each slot by a pure state machine
-(slot). The daemon around them observes the processes, steps the state machines, and executes their actions.
+the code (`code/`), starts one worker process per slot (`processes`), and drives each slot by a pure state machine
+(`slots/`). The daemon around them observes the processes, steps the state machines, and executes their actions.
+
 Invariants
 - At most one live worker per slot: a slot starts a process only when its last one is known to be gone.
 - Workers outlive their supervisor. It finds them again by pid, start time and boot id, never by pid alone.
@@ -36,8 +37,7 @@ supervisor knows whom to name when the counter stands still. A signal makes the 
 call.
 
 Nothing can guarantee that a task never runs in two places: a machine may sleep in the middle of a call. So each owner
-of a task gets a higher fencing token (`runtime/host/fencing.py`), and whatever the component writes to can
-refuse the former
-owner. The token is made of what exists anyway: the submission, the version of the assignment, and a count of the
+of a task gets a higher fencing token (`runtime/host/fencing.py`), and whatever the component writes to can refuse the
+former owner. The token is made of what exists anyway: the submission, the version of the assignment, and a count of the
 workers that the supervisor has started.
 """

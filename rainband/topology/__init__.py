@@ -1,18 +1,17 @@
 """topology: what users define, and the validated plan made from it.
 
-Each part imports only those above it:
+`rules/` imports only the parts above it, and so does `checks/`:
 
     the files here   components and their declarations, and the plan
+    traits/          what components declare to the engine, such as their retries and the order that they need
+    rows/, code/     the other forms of rows, and users' code as data
     rules/           what spans a topology: row order, the release of rows, delivery and pace
     checks/          validation, and warnings about users' code
     `builder` collects what is `declared`, has it checked, and returns the `Topology` of `graph`
 
-- Components: `components`, `state`, `streams`, `roles`, and what `callbacks` and `stateful` read from them. `hooks`
-  lists what libraries' components add. `sources` and `bounding` stand in for spouts.
-- Users' code: `snapshot`, `struct_classes`, `job_files`, `module_files`, `loading`, and `class_code` for bytecode.
-- Rows: `tuples`, `absent_tuples`, `table_rows`, `whole_rows`, `dict_rows`, `batches`, `event_times`, `row_times`.
-- Tasks: `context`, `secrets`, `mailbox`, `adding`, `native_adder`. Sources: `feed`, `source_traits`, `position_log`.
-- Calls: `retry_policy`, `limits`, `call_timeouts`, `failure_hooks`. Aggregates: `combining`, `finals`.
+- Components: `components`, `state` and `streams`. `fixed_spouts` and `bounded_spouts` stand in for spouts.
+- Rows: `tuples`, `absent_tuples`, `batches`, `event_times`.
+- Tasks: `context`, `secrets`, `mailbox`, `adding`, `native_adder`, `combining`. Sources: `feed`, `position_log`.
 
 Invariants
 - Every plan is valid: each subscription names an existing component, stream and fields.

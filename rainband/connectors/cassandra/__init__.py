@@ -1,4 +1,4 @@
-"""Cassandra in SQL and in the editor."""
+"""Apache Cassandra: a table that is written, and lookups."""
 
 from rainband.connectors.description import Connector, Option
 from rainband.connectors.traits import Traits, always

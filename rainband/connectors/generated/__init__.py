@@ -1,4 +1,4 @@
-"""Generated rows in SQL and the editor."""
+"""Generated rows, for trying a job without a server."""
 
 from rainband.connectors.description import Connector, Option
 from rainband.connectors.traits import Traits

@@ -1,4 +1,4 @@
-"""Amazon Kinesis in SQL and the editor."""
+"""Amazon Kinesis."""
 
 from rainband.connectors.description import Connector, Option
 from rainband.connectors.value_forms import EXACT

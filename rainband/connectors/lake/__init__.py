@@ -1,4 +1,4 @@
-"""Iceberg and Delta Lake in SQL and in the editor."""
+"""Tables of Iceberg and Delta Lake."""
 
 from rainband.connectors.description import Connector, Option
 from rainband.connectors.traits import Traits

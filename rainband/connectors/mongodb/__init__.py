@@ -1,4 +1,4 @@
-"""MongoDB in SQL and in the editor."""
+"""MongoDB: change capture, a collection that is written, and lookups."""
 
 from rainband.connectors.description import Connector, Option
 from rainband.connectors.traits import Traits

@@ -1,4 +1,4 @@
-"""Change capture from MySQL and MariaDB in SQL and in the editor."""
+"""Change capture from MySQL and MariaDB. Their sink and lookups are in `database/`."""
 
 from rainband.connectors.description import Connector, Option
 from rainband.connectors.traits import Traits

@@ -1,4 +1,4 @@
-"""NATS JetStream in SQL and in the editor."""
+"""NATS JetStream."""
 
 from rainband.connectors.built_in import MESSAGES, SECRET
 from rainband.connectors.description import Connector, Option

@@ -1,4 +1,4 @@
-"""OpenSearch and Elasticsearch in SQL and in the editor."""
+"""OpenSearch and Elasticsearch."""
 
 from dataclasses import replace
 

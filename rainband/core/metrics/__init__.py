@@ -1,1 +1,7 @@
-"""The instruments that tasks count with, and their sums for people. Pure."""
+"""metrics: the instruments that tasks count with. Pure.
+
+histogram   latencies in buckets that can be added and subtracted, accurate to 2 %
+hot_keys    the most frequent keys of a fields grouping
+user        the metrics that `context.counter`, `gauge` and `histogram` return
+summary     turns the sums that workers report into numbers for people
+"""

@@ -1,4 +1,4 @@
-"""metrics: what a topology does, how fast it is, and what limits it. Pure.
+"""health: the verdict on a topology, and what limits its speed. Pure.
 
 With each heartbeat, workers report sums since they started (`TaskCount`, `EdgeCount`, `StreamCount` in records/).
 Nimbus adds them up over restarts, and subtracts an earlier report to see what happened lately. The result is a
@@ -7,19 +7,14 @@ Nimbus adds them up over restarts, and subtracts an earlier report to see what h
 To add a statistic, report it from the task's `counts`, declare it with its kind in `TaskCount` (records/measures.py),
 and give `ComponentStatistics` or `TaskStatistics` a field of the same name.
 
-- `histogram`: latencies in buckets that can be added and subtracted, accurate to 2 %.
-- `keys`: the most frequent keys of a fields grouping.
-- `user`: the metrics that `context.counter`, `gauge` and `histogram` return.
-- `sums`: adds and subtracts reports of workers.
-- `summary`: turns them into numbers for people.
 - `diagnosis`: what limits the speed.
 - `trends`: the last minute.
-- `proofs`, `health`: what a healthy topology must show, and the verdict: healthy, degraded or failing.
+- `checks`, `verdict`: what a healthy topology must show, and the verdict: healthy, degraded or failing.
 - `awaited_sources`: which results wait for a source that is down or idle.
-- `held_logs`: replication slots that unfinished rows hold back.
+- `replication_slots`: replication slots that unfinished rows hold back.
 - `bad_rows`: the findings on dead letters and late rows, and their tolerance.
 - `row_safety`: whether the rows of a finding are safe, which its advice says first.
-- `terms`: what the verdict and the advice know of the plan.
+- `plan_facts`: what the verdict and the advice know of the plan.
 
 The shape of `Statistics`
 
@@ -52,7 +47,7 @@ them.
 
 A list of symptoms misses the faults that nobody has thought of, so a topology is healthy only while it passes the five
 checks of `checks.py`: fresh reports, rows that do not keep ageing, complete checkpoints, event time that moves, and
-spouts that are not held back all the time. `verdict.py` puts a known cause in the place of a failed proof.
+spouts that are not held back all the time. `verdict.py` puts a known cause in the place of a failed check.
 `plan_facts.py` tells both what waits on purpose, and which advice Nimbus would accept. Only Nimbus computes the
 verdict, so no two displays differ. The totals of dead letters and late rows are part of each checkpoint, and go back
 with it.

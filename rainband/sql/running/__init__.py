@@ -4,6 +4,7 @@
 
 A call of DuckDB costs milliseconds however few rows it gets, so the work is divided to make few calls. `Hold` has the
 state, by bucket. `Run` has none, and makes one call for all buckets that were released together.
+`scan/` has the spout, `operators/` the steps with state, and `execution/` the calls of DuckDB.
 
 **The weight of a row** is one integer column, `__weight`, which has three meanings. They are stored in checkpoints, so
 they never change. `plan.py` has the constants, and `operators/keyed_tables.py` names the tests for the last two.

@@ -1,12 +1,10 @@
 """editor: draws a flow, which is an ordinary `.sql` file, shows the rows at each step, and deploys it.
 
-The text is the only model. `flow` reads the steps from it, `step_forms` and `table_forms` show a statement as a form,
-and `edits` turns each action of the page into a new text. `connector_forms` derives a connector's form from its
-classes, with the values that `option_values` offers. None of these runs anything. `previews` runs the steps on
-samples, in the process that `process` keeps warm. `deploys` calls `rainband submit`, `folder` has all access to files,
-and `routes` connects them to `ui`. `databases` asks for the types and the key of a table, and `keys` follows a key
-through the steps. `running` compares a text with the one on the cluster, and `topology_names` says which topology that
-is. `mistakes` explains the error of a step in the terms of its form.
+The text is the only model. `flow` reads the steps from it, `forms/` shows a statement as a form, and `edits` turns each
+action of the page into a new text. None of these runs anything. `previews/` runs the steps on samples, and explains
+their errors. `deploys` calls `rainband submit`, `folder` has all access to files, and `routes` connects them to `ui`.
+`keys` follows a key through the steps. `running` compares a text with the one on the cluster, and `topology_names` says
+which topology that is.
 
 Invariants: an edit changes no byte outside the statements that it concerns. The server never imports a flow's modules.
 

@@ -1,4 +1,7 @@
-"""`SqlTable` reads rows by their keys, in any database that SQLAlchemy supports."""
+"""`SqlTable` reads rows by their keys, in any database that SQLAlchemy supports.
+
+`reader` compares integers and text itself. For other keys, `key_columns` and `key_join` let the database decide.
+"""
 
 from __future__ import annotations
 

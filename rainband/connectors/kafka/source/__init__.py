@@ -1,4 +1,4 @@
-"""How `KafkaSpout` reads. `source` takes what librdkafka has fetched, without waiting. `watching` asks the brokers all
+"""How `KafkaSpout` reads. `source` takes what librdkafka has fetched, without waiting. `offsets` asks the brokers all
 else, on a thread. `messages` makes rows.
 
 Offsets are stored in the checkpoints of the topology, so they always match its state.
