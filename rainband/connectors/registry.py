@@ -5,10 +5,10 @@ from __future__ import annotations
 import logging
 from contextlib import suppress
 from functools import cache
+from pkgutil import resolve_name
 from typing import TYPE_CHECKING
 
 from rainband import UsageError
-from rainband.connectors.built_in import BUILT_IN
 from rainband.connectors.description import Connector
 
 if TYPE_CHECKING:
@@ -16,17 +16,40 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 GROUP = "rainband.connectors"
+# These need no entry point, and no package can take their names.
+BUILT_IN = {
+    "file": "rainband.connectors.files:CONNECTOR",
+    "kafka": "rainband.connectors.kafka:CONNECTOR",
+    "postgres": "rainband.connectors.database:POSTGRES",
+    "sqlite": "rainband.connectors.database:SQLITE",
+    "postgres-changes": "rainband.connectors.postgres:CONNECTOR",
+    "sql": "rainband.connectors.database:ANY_DATABASE",
+    "redis": "rainband.connectors.redis:CONNECTOR",
+    "rabbitmq": "rainband.connectors.rabbitmq:CONNECTOR",
+    "mqtt": "rainband.connectors.mqtt:CONNECTOR",
+    "webhook": "rainband.connectors.http:WEBHOOK",
+    "socket": "rainband.connectors.feeds:SOCKET",
+    "sse": "rainband.connectors.feeds:SSE",
+    "websocket": "rainband.connectors.feeds:WEBSOCKET",
+    "http": "rainband.connectors.http:HTTP",
+    "print": "rainband.connectors.printing:CONNECTOR",
+}
+
+
+@cache
+def load_built_in() -> dict[str, Connector]:
+    return {name: resolve_name(path) for name, path in BUILT_IN.items()}
 
 
 def connector_names() -> list[str]:
     """Also of those that are broken, because none is loaded."""
-    return [*BUILT_IN, *sorted(registered().keys() - BUILT_IN.keys())]
+    return [*load_built_in(), *sorted(registered().keys() - BUILT_IN.keys())]
 
 
 def connector_named(name: str) -> Connector:
     """Raises UsageError if no package has registered it, if two have, or if it cannot be loaded."""
-    if name in BUILT_IN:
-        return BUILT_IN[name]
+    if built_in := load_built_in().get(name):
+        return built_in
     entries = registered().get(name)
     if not entries:
         fix = "Install the package that registers it on each host, or name it in the requirements of the topology"
@@ -74,7 +97,7 @@ def find_stating_connector(connector: Connector) -> Connector:
     if connector.value_form is not None or not connector.sink:
         return connector
     entries = [entry for group in registered().values() for entry in group if entry.module.startswith(f"{GROUP}.")]
-    own_connectors: list[Connector] = [*BUILT_IN.values(), *[entry.load() for entry in entries]]
+    own_connectors: list[Connector] = [*load_built_in().values(), *[entry.load() for entry in entries]]
     for base in connector.load("sink").__mro__:
         for candidate in own_connectors:
             # By name first, so that no other sink is imported.

@@ -1,6 +1,6 @@
 """NATS JetStream."""
 
-from rainband.connectors.built_in import MESSAGES, SECRET
+from rainband.connectors.common_options import MESSAGES, SECRET
 from rainband.connectors.description import Connector, Option
 from rainband.connectors.value_forms import EXACT
 

@@ -11,8 +11,7 @@ import pytest
 
 from rainband import UsageError
 from rainband.connectors import Connector, Option
-from rainband.connectors.built_in import BUILT_IN
-from rainband.connectors.registry import connector_named
+from rainband.connectors.registry import connector_named, load_built_in
 from rainband.sources import SourceSpout
 from rainband.sql.syntax import parse
 from rainband.ui.editor import starters
@@ -281,7 +280,7 @@ class PigeonSpout(SourceSpout):
 
 def test_a_new_connector_gets_its_form_from_its_signature_and_docstring(monkeypatch):
     monkeypatch.setattr("rainband.sources.PigeonSpout", PigeonSpout, raising=False)
-    monkeypatch.setitem(BUILT_IN, "pigeon", Connector(spout="rainband.sources:PigeonSpout"))
+    monkeypatch.setitem(load_built_in(), "pigeon", Connector(spout="rainband.sources:PigeonSpout"))
     loft, birds, is_urgent, *_ = connector_forms.__wrapped__()["pigeon", "source"].fields
     assert (loft.label, loft.is_required, birds.kind, birds.placeholder) == ("Loft", True, "number", "3")
     assert (is_urgent.kind, is_urgent.help) == ("flag", "With `is_urgent`, they fly at night.")
@@ -289,7 +288,7 @@ def test_a_new_connector_gets_its_form_from_its_signature_and_docstring(monkeypa
 
 def test_each_built_in_form_has_a_description_and_no_help_is_unused():
     forms = connector_forms()
-    assert [key for key, form in forms.items() if key[0] in BUILT_IN and not form.help] == []
+    assert [key for key, form in forms.items() if key[0] in load_built_in() and not form.help] == []
     shown = {(name, field.help) for (name, _), form in forms.items() for field in form.fields}
     assert {(name, text) for name, texts in HELP.items() for text in texts.values()} <= shown
 
@@ -300,7 +299,7 @@ def test_the_options_that_a_connector_describes_come_first_and_in_its_words(monk
     pigeon = Connector(
         title="Pigeons", description="By air.", spout="rainband.sources:PigeonSpout", source_options=options
     )
-    monkeypatch.setitem(BUILT_IN, "pigeon", pigeon)
+    monkeypatch.setitem(load_built_in(), "pigeon", pigeon)
     form = connector_forms.__wrapped__()["pigeon", "source"]
     assert (form.title, form.help, form.group) == ("Pigeons", "By air.", "Others")
     assert [(one.label, one.is_rare) for one in form.fields[:3]] == [

@@ -11,7 +11,7 @@ import pytest
 
 from rainband import RainbandError
 from rainband.connectors import Connector
-from rainband.connectors.built_in import BUILT_IN
+from rainband.connectors.registry import load_built_in
 from rainband.sources import SourceSpout
 from rainband.sql import Query
 from rainband.ui.editor.edits import Add, Fill
@@ -312,7 +312,7 @@ class KiteSpout(SourceSpout):
 
 def test_the_annotations_of_another_package_choose_the_fields(monkeypatch):
     monkeypatch.setattr("rainband.sources.KiteSpout", KiteSpout, raising=False)
-    monkeypatch.setitem(BUILT_IN, "kite", Connector(spout="rainband.sources:KiteSpout"))
+    monkeypatch.setitem(load_built_in(), "kite", Connector(spout="rainband.sources:KiteSpout"))
     fields = connector_forms.__wrapped__()["kite", "source"].fields[:4]
     assert [field.kind for field in fields] == ["choice", "number", "number", "list"]
     assert (fields[0].choices, fields[0].placeholder) == (("", "red", "blue"), "red")
