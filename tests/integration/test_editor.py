@@ -297,7 +297,7 @@ def test_the_chart_of_a_sink_has_only_the_rows_that_still_stand(user, served):
         rows = [{"shop": shop, "n": n, "how": how} for shop, n, how in reversed(written)]
         found = {"rows": rows, "is_read_back": is_read_back}
         steps = [{"components": ["out"], "key": key, "delete_if": {"how": "-"}}]
-        address = "new URL('held.js', document.querySelector('script[src]').src)"
+        address = "new URL('panels/held.js', document.querySelector('script[src]').src)"
         return user.browser.run(f"""import({address}).then(({{Held}}) => {{
           const held = new Held('', {{component: 'out'}});
           Object.assign(held, {{found: {json.dumps(found)}, refresh() {{}}}});

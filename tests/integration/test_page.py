@@ -21,7 +21,7 @@ from rainband.ui.server import PageServer
 
 shop, sales, mistaken = project_module("shop"), project_module("sales"), project_module("mistaken")
 DRAW_A_LOOP = """async (width) => {
-  const [{ graph }, { render }] = await Promise.all([import("./graph.js"), import("./dom.js")]);
+  const [{ graph }, { render }] = await Promise.all([import("./graph/graph.js"), import("./dom.js")]);
   const now = await (await import("./live.js")).ask("/api/topologies/shop");
   const long = "campaignwindowsummarizer";
   const edge = (source, target, stream) => ({ ...now.edges[0], source, target, stream, grouping: "shuffle" });
@@ -50,7 +50,7 @@ DRAW_A_LARGE_GRAPH = """(async () => {
   page.stream.take({ ...now, components, edges: [] });
 })()"""
 SHOW_LARGE_IDS = """(async () => {
-  const modules = await Promise.all(["./json.js", "./results.js", "./dom.js"].map((path) => import(path)));
+  const modules = await Promise.all(["./json.js", "./panels/results.js", "./dom.js"].map((path) => import(path)));
   const [{ parse }, { Results }, { render }] = modules;
   const results = new Results(() => {}, true);
   results.chosen.shape = "Table";
@@ -363,7 +363,7 @@ def test_rows_that_were_given_up_are_shown_and_replayed_on_a_phone(address, brow
 def test_the_graph_connects_the_neighbors_of_a_hidden_helper(address, browser):
     browser.open(address)
     browser.until_text("shop")
-    drawn = browser.run("""import("./steps.js").then(({ without }) => {
+    drawn = browser.run("""import("./graph/steps.js").then(({ without }) => {
       const edge = (source, target, grouping) => ({ source, target, grouping, tuples: 5, tuples_per_s: 1, blocked: 0 });
       const edges = [edge("orders", "key_by", "shuffle"), edge("key_by", "count", "fields(key)")];
       const now = without({ components: { orders: {}, key_by: {}, count: {} }, edges }, ["key_by"]);

@@ -1,7 +1,7 @@
 // The timeline of a topology name: as a page, and as marks for the charts.
 
 import { h } from "./dom.js";
-import { usersFirst } from "./errors.js";
+import { usersFirst } from "./panels/errors.js";
 import { dayAndClock, number } from "./format.js";
 import { poll } from "./live.js";
 import { problem, sentence, tabs } from "./words.js";

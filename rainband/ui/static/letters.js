@@ -2,7 +2,7 @@
 
 import { h } from "./dom.js";
 import { count, dayAndClock, number } from "./format.js";
-import { cureOf, latenessAdvice, lettersOf } from "./health.js";
+import { cureOf, latenessAdvice, lettersOf } from "./panels/health.js";
 import { Requested, Stream, tell } from "./live.js";
 import { labelOf, linkOf, problem, tabs, words } from "./words.js";
 

@@ -1,6 +1,6 @@
 // The logs of a topology's workers on all machines, newest last.
 
-import { Actions } from "./actions.js";
+import { Actions } from "./panels/actions.js";
 import { h } from "./dom.js";
 import { byName, dateAndClock, dayAndClock } from "./format.js";
 import { ask, poll } from "./live.js";

@@ -1,25 +1,25 @@
 // One topology: its health and its limit, its graph, the results of its rows, and its history.
 
-import { Actions, keepsState } from "./actions.js";
-import { chart } from "./charts.js";
-import { component } from "./component.js";
-import { errorList, isRecent } from "./errors.js";
+import { Actions, keepsState } from "./panels/actions.js";
+import { chart } from "./panels/charts.js";
+import { component } from "./panels/component.js";
+import { errorList, isRecent } from "./panels/errors.js";
 import { h } from "./dom.js";
 import { pollMarks } from "./events.js";
 import { originOf } from "./extension.js";
 import { byName, bytes, count, duration, latency, number, rate, share } from "./format.js";
-import { graph } from "./graph.js";
-import { lettersOf, sentences, verdictOf } from "./health.js";
+import { graph } from "./graph/graph.js";
+import { lettersOf, sentences, verdictOf } from "./panels/health.js";
 import { findKilled, isNotFound, killedNote, killedStatus } from "./killed.js";
 import { ask, poll, queuedIn, Stream } from "./live.js";
-import { Lookup } from "./lookup.js";
-import { Profile } from "./profile.js";
-import { checkpoints, timeAndState } from "./state.js";
-import { asSteps, SHARED, without, withPlannedEdges, withTables } from "./steps.js";
-import { Tap } from "./tap.js";
-import { Trace } from "./trace.js";
+import { Lookup } from "./panels/lookup.js";
+import { Profile } from "./panels/profile.js";
+import { checkpoints, timeAndState } from "./panels/state.js";
+import { asSteps, SHARED, without, withPlannedEdges, withTables } from "./graph/steps.js";
+import { Tap } from "./panels/tap.js";
+import { Trace } from "./panels/trace.js";
 import { ackTerms, bar, delayStart, labelOf, latencyTitle, linkOf, ofAllVersions, problem, status, table, tabs, verdict } from "./words.js";
-import { Zoom } from "./zoom.js";
+import { Zoom } from "./graph/zoom.js";
 
 const LIVE_S = 600;
 const SPANS = [["5 min", 300], ["1 hour", 3600], ["1 day", 86_400]];

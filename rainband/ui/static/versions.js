@@ -3,7 +3,7 @@
 import { h } from "./dom.js";
 import { dayAndClock } from "./format.js";
 import { poll } from "./live.js";
-import { Rollback } from "./rollback.js";
+import { Rollback } from "./panels/rollback.js";
 import { session } from "./token.js";
 import { problem, table, tabs } from "./words.js";
 

@@ -6,7 +6,7 @@ import re
 
 from rainband.ui.app import STATIC
 
-FILES = sorted(STATIC.iterdir())
+FILES = sorted(STATIC.rglob("*.*"))
 
 
 def test_the_page_is_at_most_250_kilobytes() -> None:
@@ -14,8 +14,9 @@ def test_the_page_is_at_most_250_kilobytes() -> None:
 
 
 def test_every_module_is_fetched_at_once_and_not_one_after_the_other() -> None:
-    preloaded = re.findall(r'modulepreload" href="([\w.]+)"', (STATIC / "index.html").read_text())
-    assert preloaded == [file.name for file in FILES if file.suffix == ".js" and file.name != "app.js"]
+    preloaded = re.findall(r'modulepreload" href="([\w./]+)"', (STATIC / "index.html").read_text())
+    modules = [file for file in FILES if file.suffix == ".js" and file.name != "app.js"]
+    assert sorted(STATIC / path for path in preloaded) == modules
 
 
 def test_nothing_is_fetched_from_another_host() -> None:

@@ -4,9 +4,9 @@ import { button } from "./controls.js";
 import { h } from "./dom.js";
 import { count, number } from "./format.js";
 import { icon } from "./icons.js";
-import { layOut } from "./layout.js";
+import { layOut } from "./graph/layout.js";
 import { refusedInputs } from "./mistakes.js";
-import { findingOf, flowOf, SHARED } from "./steps.js";
+import { findingOf, flowOf, SHARED } from "./graph/steps.js";
 import { isFinished } from "./words.js";
 
 const BOX = { width: 164, height: 64, line: 14, padding: 10, letters: 22 }; // it grows by a line for so many letters of a summary

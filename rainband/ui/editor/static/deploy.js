@@ -3,8 +3,8 @@
 import { button } from "./controls.js";
 import { h } from "./dom.js";
 import { call } from "./flows.js";
-import { Handover, review } from "./handover.js";
-import { cureOf } from "./health.js";
+import { Handover, review } from "./panels/handover.js";
+import { cureOf } from "./panels/health.js";
 import { describeKill } from "./killed.js";
 import { ask, poll, Stream } from "./live.js";
 import { blockingMistakes, mistakeView } from "./mistakes.js";

@@ -5,9 +5,9 @@ import { unquoted } from "./controls.js";
 import { h } from "./dom.js";
 import { SHOWN_ROWS } from "./draft.js";
 import { count, number, rounded } from "./format.js";
-import { Held, WRITER } from "./held.js";
+import { Held, WRITER } from "./panels/held.js";
 import { previewMistake } from "./mistakes.js";
-import { allDigits, Results } from "./results.js";
+import { allDigits, Results } from "./panels/results.js";
 import { problem } from "./words.js";
 
 const LIVE = "Live results";

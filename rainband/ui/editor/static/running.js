@@ -5,7 +5,7 @@ import { h } from "./dom.js";
 import { call } from "./flows.js";
 import { dayAndClock } from "./format.js";
 import { tell } from "./live.js";
-import { Rollback } from "./rollback.js";
+import { Rollback } from "./panels/rollback.js";
 import { linkOf, problem } from "./words.js";
 
 const LOOK_MS = 1500;

@@ -1,8 +1,8 @@
 // The verdict on a topology, and the reasons for it.
 
-import { h } from "./dom.js";
-import { count } from "./format.js";
-import { isAboutStart, linkOf, sentence, words } from "./words.js";
+import { h } from "../dom.js";
+import { count } from "../format.js";
+import { isAboutStart, linkOf, sentence, words } from "../words.js";
 
 /** The findings that affect the verdict. The others are warnings, or bad rows within the tolerance. */
 export const problemsOf = (health) => health?.findings.filter((finding) => finding.verdict !== "healthy" && !isAboutStart(finding)) ?? [];

@@ -1,7 +1,7 @@
 // A topology of SQL as its author wrote it: tables and views, with the numbers of the components that run them.
 
-import { rate, totals } from "./format.js";
-import { isFinished } from "./words.js";
+import { rate, totals } from "../format.js";
+import { isFinished } from "../words.js";
 
 export const SHARED = "* These steps are fused into one operator, so the counts are for the whole group.";
 const WITHOUT_RATE = {

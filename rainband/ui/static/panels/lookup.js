@@ -1,9 +1,9 @@
 // Looks up the state of one key. The server reads its spelling, and hides the masked fields.
 
-import { h } from "./dom.js";
-import { clock } from "./format.js";
-import { Requested } from "./live.js";
-import { problem, table } from "./words.js";
+import { h } from "../dom.js";
+import { clock } from "../format.js";
+import { Requested } from "../live.js";
+import { problem, table } from "../words.js";
 
 const SHOWN_MAX = 10_000; // characters of one value
 

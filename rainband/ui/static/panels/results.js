@@ -1,11 +1,11 @@
 // Rows as a table, or as a line or bar chart of chosen fields. They come one by one from a tap, or all at once.
 
 import { evenTicks } from "./charts.js";
-import { h } from "./dom.js";
-import { byName, clock, count, number, rounded } from "./format.js";
-import { LargeInteger } from "./json.js";
+import { h } from "../dom.js";
+import { byName, clock, count, number, rounded } from "../format.js";
+import { LargeInteger } from "../json.js";
 import { measuresAmong } from "./measures.js";
-import { table } from "./words.js";
+import { table } from "../words.js";
 
 const KEPT = 5000;
 const TAPPED = 30; // rows of a table

@@ -1,9 +1,9 @@
 // The lines of code in which a component spends its time, as a flame graph. The callback is at the top, and calls are below their callers.
 
-import { h } from "./dom.js";
-import { share } from "./format.js";
-import { Requested } from "./live.js";
-import { problem } from "./words.js";
+import { h } from "../dom.js";
+import { share } from "../format.js";
+import { Requested } from "../live.js";
+import { problem } from "../words.js";
 
 const LOOK_S = 5;
 const LEAST = 0.005; // of the time. Narrower boxes are omitted

@@ -1,10 +1,10 @@
 // The graph of a topology, with its components in the order of the flow.
 
-import { h } from "./dom.js";
-import { byName, count, latency, number, rate, share, totals } from "./format.js";
-import { verdictOf } from "./health.js";
+import { h } from "../dom.js";
+import { byName, count, latency, number, rate, share, totals } from "../format.js";
+import { verdictOf } from "../panels/health.js";
 import { shapeOf } from "./shape.js";
-import { ackTerms, isFinished, labelOf } from "./words.js";
+import { ackTerms, isFinished, labelOf } from "../words.js";
 
 const NAME = { letters: 14, line: 16, padding: 26, size: 13 }; // a name of this length may need a second line
 const OVERVIEW_NAME = { letters: 11, line: 14, padding: 12, size: 11 };

@@ -1,9 +1,9 @@
 // The rows that have been pending the longest, and what each waits for.
 
-import { h } from "./dom.js";
-import { Requested } from "./live.js";
-import { duration } from "./format.js";
-import { labelOf, problem, table } from "./words.js";
+import { h } from "../dom.js";
+import { Requested } from "../live.js";
+import { duration } from "../format.js";
+import { labelOf, problem, table } from "../words.js";
 
 export class Trace extends Requested {
   constructor(path, draw) {

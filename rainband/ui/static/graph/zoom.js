@@ -1,6 +1,6 @@
 // How large the graph of a topology is drawn, and the buttons that change it.
 
-import { h } from "./dom.js";
+import { h } from "../dom.js";
 import { OVERVIEW } from "./shape.js";
 
 const LEVELS = [OVERVIEW, 0.8, 1, 1.25, 1.5];

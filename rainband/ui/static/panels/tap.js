@@ -1,9 +1,9 @@
 // The live tuples of one component, on request.
 
-import { h } from "./dom.js";
-import { follow } from "./live.js";
+import { h } from "../dom.js";
+import { follow } from "../live.js";
 import { Results } from "./results.js";
-import { problem } from "./words.js";
+import { problem } from "../words.js";
 
 export class Tap {
   constructor(path, draw) {

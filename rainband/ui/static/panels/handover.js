@@ -1,7 +1,7 @@
 // What a deploy or a rollback does with the state of the running version, and the user's choices about that.
 
-import { h } from "./dom.js";
-import { labelOf, sentence } from "./words.js";
+import { h } from "../dom.js";
+import { labelOf, sentence } from "../words.js";
 
 const EVERYTHING = "*";
 // For these refusals, the choices of this dialog replace the advice about command-line options.

@@ -1,10 +1,10 @@
 // The dialogs that change a topology. Each first explains the change, and shows the equivalent command.
 
-import { h } from "./dom.js";
-import { count, number, share } from "./format.js";
-import { ask, tell } from "./live.js";
-import { session } from "./token.js";
-import { labelOf, problem, sentence, words } from "./words.js";
+import { h } from "../dom.js";
+import { count, number, share } from "../format.js";
+import { ask, tell } from "../live.js";
+import { session } from "../token.js";
+import { labelOf, problem, sentence, words } from "../words.js";
 
 /** The buttons of a topology and the open dialog, for one page. `readPlan` fetches the plan that `view` gets. */
 export class Actions {

@@ -1,8 +1,8 @@
 // The errors of user code, one per cause.
 
-import { h } from "./dom.js";
-import { count, dayAndClock, duration, number } from "./format.js";
-import { labelOf } from "./words.js";
+import { h } from "../dom.js";
+import { count, dayAndClock, duration, number } from "../format.js";
+import { labelOf } from "../words.js";
 
 const RECENT_S = 300;
 const OUTAGES = ["service", "failing_every_row"];

@@ -1,11 +1,11 @@
 // What a sink holds. A worker reads it from the destination, so it does not depend on when the page was opened.
 
-import { h } from "./dom.js";
-import { count } from "./format.js";
+import { h } from "../dom.js";
+import { count } from "../format.js";
 import { lettersOf } from "./health.js";
-import { tell } from "./live.js";
+import { tell } from "../live.js";
 import { Results } from "./results.js";
-import { problem } from "./words.js";
+import { problem } from "../words.js";
 
 export const WRITER = "transactions-writer"; // the one sink of all tables, with consistency = 'transaction'
 const CHANGED_MS = 1000;

@@ -1,12 +1,12 @@
 // The details of one component, below the graph.
 
 import { chart } from "./charts.js";
-import { h } from "./dom.js";
+import { h } from "../dom.js";
 import { errorList } from "./errors.js";
-import { bytes, count, latency, number, rate, share } from "./format.js";
+import { bytes, count, latency, number, rate, share } from "../format.js";
 import { Held, WRITER } from "./held.js";
 import { factsOfState } from "./state.js";
-import { ackTerms, bar, delayStart, labelOf, latencyTitle, table } from "./words.js";
+import { ackTerms, bar, delayStart, labelOf, latencyTitle, table } from "../words.js";
 
 const SHOWN = 50;
 

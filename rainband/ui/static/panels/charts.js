@@ -1,7 +1,7 @@
 // Small charts of the last minutes, each with its newest value as text.
 
-import { h } from "./dom.js";
-import { clock } from "./format.js";
+import { h } from "../dom.js";
+import { clock } from "../format.js";
 
 const WIDTH = 300;
 const HEIGHT = 84;

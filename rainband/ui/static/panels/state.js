@@ -1,8 +1,8 @@
 // The event time, the size of the state, and the checkpoints of a topology with state.
 
-import { h } from "./dom.js";
-import { bytes, clock, count, duration, latency, number } from "./format.js";
-import { labelOf, table } from "./words.js";
+import { h } from "../dom.js";
+import { bytes, clock, count, duration, latency, number } from "../format.js";
+import { labelOf, table } from "../words.js";
 
 const STILL_S = 2; // a clock that has not moved for longer stands still
 const DAY_S = 86_400;

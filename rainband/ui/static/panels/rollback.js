@@ -1,10 +1,10 @@
 // The dialog that returns a topology to an earlier version.
 
-import { h } from "./dom.js";
-import { dayAndClock } from "./format.js";
+import { h } from "../dom.js";
+import { dayAndClock } from "../format.js";
 import { Handover, review } from "./handover.js";
-import { ask, tell } from "./live.js";
-import { labelOf, problem, sentence } from "./words.js";
+import { ask, tell } from "../live.js";
+import { labelOf, problem, sentence } from "../words.js";
 
 export class Rollback {
   /** `ended(done)` is called when the dialog closes, with whether the earlier `version` runs. */
