@@ -88,7 +88,7 @@ def test_a_row_does_not_scan_the_later_panes_of_its_key():
     def job(size):
         assert len(run_stream(one_key(range(size, 0, -1)).window(Tumbling(1), lateness_s=size).count())) == size
 
-    check_linear("streams/panes.py", job)
+    check_linear("aggregation/panes.py", job)
 
 
 def early_counts(source):
@@ -110,7 +110,7 @@ def test_an_early_result_does_not_scan_the_panes_of_its_key():
             assert sorted(SEEN) == list(range(size))
             cluster.close(timeout_s=0)
 
-    check_linear("streams/panes.py", job)
+    check_linear("aggregation/panes.py", job)
 
 
 @pytest.mark.slow
@@ -171,7 +171,7 @@ def test_a_deletion_does_not_scan_the_elements_that_wait_in_a_stream():
         joined = one_key(range(1, size + 1), builder).asof_join(table, lateness_s=size)
         assert [pair.right for pair in run_stream(joined)] == [None] * size
 
-    check_linear("streams/operators.py", job)
+    check_linear("streams/running/operators.py", job)
 
 
 class Deleting(AsofJoinBolt):
@@ -383,7 +383,7 @@ def test_a_restore_does_not_compare_each_file_with_each_pattern(tmp_path, patter
         moved = moved_files({f"old/{name}": position_in(f"old/{name}") for name in paths}, files, head_of)
         assert moved == {f"old/{name}": f"new/{name}" for name in paths if folder == "new"}
 
-    check_linear("files/moving.py", job)
+    check_linear("files/source/moving.py", job)
 
 
 @pytest.mark.slow
@@ -410,7 +410,7 @@ def test_followed_files_are_not_compared_with_each_other():
         tracker.update(entries, [])
         assert [file.entry for file in tracker.files.values()] == entries
 
-    check_linear("files/tracking.py", job)
+    check_linear("files/source/tracking.py", job)
 
 
 def test_a_deploy_does_not_compare_each_old_path_with_each_new_one():
@@ -420,4 +420,4 @@ def test_a_deploy_does_not_compare_each_old_path_with_each_new_one():
         ]
         assert difference(old, new) == "its path was a/0.csv, but is now b/0.csv"
 
-    check_linear("checkpoints/identity.py", job)
+    check_linear("compatibility/identity.py", job)

@@ -1,4 +1,4 @@
-/* Writes the buffers of Arrow columns as JSON Lines, with the bytes of json_writing.py. writing.py is its only caller.
+/* Writes the buffers of Arrow columns as JSON Lines, with the bytes of json/writing.py. writing.py is its only caller.
 
    No library serves. pyarrow writes no JSON, DuckDB and Polars spell values in their own ways, and msgspec needs a
    Python object for each value, which is most of the cost.

@@ -19,7 +19,7 @@ class SourceTraits:
     """
 
     start: str = ""
-    """Where it begins without a position, in the terms of `checkpoints.source_changes`."""
+    """Where it begins without a position, in the terms of `compatibility.source_changes`."""
     consumer_group: str = ""
     """The name under which its server remembers how far it has read, unless `reads_from` has that."""
     captures_changes: bool = False

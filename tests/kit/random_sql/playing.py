@@ -21,11 +21,11 @@ from rainband.sql import Query
 
 LOW_LIMITS = {  # by module of rainband.sql.running
     "keep": {"FEW_ROWS": 1, "SWEEP_AFTER_ROWS": 2},
-    "reserves": {"GROUP_ROWS_MIN": 2, "BATCHES_MIN": 1},
-    "partners": {"ROWS_MIN": 1},
-    "sessions": {"NEXT_ROWS": 2},
-    "hold": {"MERGE_PIECES": 3, "COMPACT_ROWS": 2, "INLINE_BYTES": 1500},
-    "store": {"SMALL_ROWS": 1, "CANCEL_ROWS": 2, "STEP_ROWS": 16},
+    "operators.reserves": {"GROUP_ROWS_MIN": 2, "BATCHES_MIN": 1},
+    "operators.join_partners": {"ROWS_MIN": 1},
+    "operators.sessions": {"NEXT_ROWS": 2},
+    "operators.append_only": {"MERGE_PIECES": 3, "COMPACT_ROWS": 2, "INLINE_BYTES": 1500},
+    "operators.store": {"SMALL_ROWS": 1, "CANCEL_ROWS": 2, "STEP_ROWS": 16},
 }
 CATCHING_UP_S = (0, 0.5, 1, 2, 5, 70)  # pauses. The longest is for the timeouts after a kill
 
