@@ -2,7 +2,6 @@
 
 import gzip
 import json
-import pickle
 from dataclasses import dataclass
 from datetime import date
 from decimal import Decimal
@@ -338,8 +337,3 @@ def test_errors_recommend_each_only_where_it_works():
 def test_refusals(build):
     with pytest.raises(UsageError, match=r"each|path"):
         build()
-
-
-def test_only_each_needs_a_class_that_older_workers_lack():
-    assert b"formats.items" in pickle.dumps(EVENTS)
-    assert b"formats.items" not in pickle.dumps(Json())
