@@ -262,12 +262,13 @@ def test_f50_a_host_that_came_back_gets_its_share(case: Case) -> None:
     cluster.start(lost)
     cluster.wait_supervisors(2)
     case.wait_flowing()
+    # Before it heard from Nimbus, the supervisor restarted the old workers. If one of them is still stopping when the
+    # rebalance needs its port, the rows sent to it are repeated, until its peers have met its successor.
+    stopping = {pid for port, pid in cluster.workers().items() if port in victims}
     case.running.rebalance()
     assert sorted(Counter(slot.supervisor for slot in case.assignment().slots()).values()) == [1, 2]
-    wait(lambda: len(case.workers()) == 3, 20.0, case.explain)
-    case.wait_flowing()
-    # Before it heard from Nimbus, the supervisor restarted the old workers. If one of them is still stopping when the
-    # rebalance needs its port, the rows sent to it are repeated.
+    wait(lambda: len({worker.pid for worker in case.workers()} - stopping) == 3, 20.0, case.explain)
+    case.wait_acked()
     case.mended()
     case.judge()
 

@@ -448,6 +448,15 @@ class Case:
         goal = self.count(journal) + more
         wait(lambda: self.count(journal) >= goal, timeout_s, self.explain)
 
+    def wait_acked(self, timeout_s: float = 30.0) -> None:
+        """Wait until each number that has been emitted so far is acked."""
+        emitted = set(range(self.last_emitted()))
+
+        def read_acked() -> set[int]:
+            return {int(line.split()[0]) for line in (self.directory / "acked").read_bytes().split(b"\n")[:-1]}
+
+        wait(lambda: emitted <= read_acked(), timeout_s, self.explain)
+
     def explain(self) -> str:
         parts = [f"emitted {self.count('emitted')}, acked {self.count('acked')}"]
         with contextlib.suppress(Exception):
