@@ -22,7 +22,7 @@ from simulation.nimbus_process import NimbusProcess
 from simulation.options import Options
 from simulation.world import World
 
-SUITE = Path(__file__).resolve().parent.parent / "unit" / "cluster" / "test_store.py"
+SUITE = Path(__file__).resolve().parent.parent / "unit" / "nimbus" / "store" / "test_store.py"
 
 
 class Unjudged:
