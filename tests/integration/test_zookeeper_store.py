@@ -33,7 +33,7 @@ pytestmark = pytest.mark.usefixtures("patient_stores")
 
 def contract() -> ModuleType:
     """The suite every backend passes."""
-    file = Path(__file__).resolve().parents[1] / "unit" / "cluster" / "test_store.py"
+    file = Path(__file__).resolve().parents[1] / "unit" / "nimbus" / "store" / "test_store.py"
     spec = importlib.util.spec_from_file_location("store_contract", file)
     assert spec is not None
     assert spec.loader is not None

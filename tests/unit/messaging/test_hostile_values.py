@@ -118,7 +118,7 @@ def test_modules_of_the_bundle_are_imported_when_needed_and_no_others(tmp_path: 
     (tmp_path / "events" / "kinds.py").write_text(
         "from typing import NamedTuple\nclass Seen(NamedTuple):\n    who: str\n"
     )
-    root = str(Path(values.__file__).parents[2])
+    root = str(Path(values.__file__).parents[3])
     data = record("events.kinds:Seen", "bob").hex()
     for trust, expected in (("trusted", "[(Seen(who='bob'),)]"), ("not", "WireError")):
         command = [sys.executable, "-c", BUNDLED, str(tmp_path), trust, data]
