@@ -87,7 +87,7 @@ def resume_totals(rows: int, *options: str) -> Job:
     return Job(stream("nightly", *RESUMING, *options), loop("nightly"), rows, output=SQLITE, resumes=True)
 
 
-# A start varies by up to half a second on a shared host, so the rows must cost well over that.
+# Startup time varies by up to half a second on a shared host, so each input must take well over that to process.
 JOBS = {
     # Formats and sinks
     "streams/dicts": copy_in_stream("events.jsonl", 1_200_000),
