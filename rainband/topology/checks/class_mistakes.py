@@ -132,6 +132,9 @@ def _slips_of_class(declared: DeclaredComponent, plan: Plan) -> Iterator[tuple[s
     planned = plan.components[declared.id]
     for text in wrong_callbacks(component):
         yield "wrong-callback", text
+    if _has_unused_position(component):
+        text = "a plain Spout's position() is never stored, so it starts over. Derive it from ReliableSpout"
+        yield "wrong-callback", text
     for name, meant in _misspelled_members(component):
         yield "misspelled", f"rainband does not use {name}. Rename it to {meant}"
     for name in _callbacks_returning_results(component):
@@ -153,6 +156,15 @@ def _slips_of_class(declared: DeclaredComponent, plan: Plan) -> Iterator[tuple[s
             "bolt's results before it acks them. To join the two, use a StatefulBolt"
         )
         yield "held-watermark", text
+
+
+def _has_unused_position(component: object) -> bool:
+    """Whether a spout that is no `ReliableSpout` defines `position` and `seek`, and never calls `seek` itself."""
+    if not isinstance(component, Spout) or isinstance(component, ReliableSpout):
+        return False
+    members = _members(component)
+    has_both = all(inspect.isfunction(members.get(name)) for name in ("position", "seek"))
+    return has_both and not _calls_own(component, "seek")
 
 
 def _callbacks_returning_results(component: object) -> Iterator[str]:

@@ -5,7 +5,7 @@ from functools import wraps
 
 import pytest
 
-from rainband import Bolt, ReliableSpout, State, StatefulBolt, TopologyBuilder, Tumbling, WindowedBolt, run_bolt
+from rainband import Bolt, ReliableSpout, Spout, State, StatefulBolt, TopologyBuilder, Tumbling, WindowedBolt, run_bolt
 from rainband.sources import IterableSpout
 
 
@@ -39,6 +39,18 @@ def slips(spout=None, bolt=None, tasks=1):
     builder.set_spout("rows", spout or Rows(), parallelism=tasks)
     builder.set_bolt("bolt", bolt or Quiet()).global_grouping("rows")
     return [warning for warning in builder.create_topology().warnings if "ignore_warnings" in warning]
+
+
+def test_a_plain_spout_has_no_stored_position():
+    plain = having(Spout, outputs=("n",), next_tuple=Rows.next_tuple, position=Rows.position, seek=Rows.seek)
+
+    class SeeksItself(plain):
+        def open(self, context):
+            self.seek(0)
+
+    (warning,) = slips(plain())
+    assert "position() is never stored, so it starts over. Derive it from ReliableSpout" in warning
+    assert slips(SeeksItself()) == slips(having(plain, position=0)()) == slips(Rows()) == []
 
 
 def test_a_parallel_spout_must_read_its_task(caplog):
