@@ -39,6 +39,15 @@ def test_only_costly_or_repeated_cases_are_sampled(path, marker, is_repeat, coun
     assert len(draw_sample(list_cases(path, marker), "commit", is_repeat)) == count
 
 
+def test_the_slow_tests_of_a_file_take_turns_unless_they_read_an_earlier_release():
+    slow = [Case(f"tests/unit/test_joins.py::test_{number}", "slow") for number in range(12)]
+    stored = Case("tests/unit/test_joins.py::test_the_state_of_an_earlier_release", "slow")
+    quick = Case("tests/unit/test_joins.py::test_a_pair", "")
+    sample = draw_sample([*slow, stored, quick], "commit", is_repeat=False)
+    assert len(sample.intersection(slow)) == 2
+    assert sample.issuperset([stored, quick])
+
+
 def test_a_commit_repeats_its_sample_and_others_run_the_rest():
     cases = list_cases("simulation/test_streams.py", "")
     samples = [draw_sample(cases, str(commit), is_repeat=False) for commit in range(40)]
