@@ -20,7 +20,6 @@ VALUES = """
 image: {repository: localhost/rainband, pullPolicy: Never}
 config: {supervisor.worker.env: "SHOP_*"}
 ui: {enabled: false}
-drpc: {enabled: false}
 supervisor:
   replicas: 2
   slots: 3
@@ -68,6 +67,18 @@ class Release(Job):
     def summary(self, name="counting"):
         topologies = json.loads(self.rainband("list", "--json"))["topologies"]
         return next(topology for topology in topologies if topology["name"] == name)
+
+    def read_secret(self, name, entry):
+        return base64.b64decode(json.loads(self.kubectl("get", "secret", name, "--output=json"))["data"][entry])
+
+    def spend(self, server, payment_id, token):
+        """Return the status and the body of a call to wallet.py, through the DRPC server with this index."""
+        address = self.kubectl("get", "pod", f"rainband-drpc-{server}", "--output=jsonpath={.status.podIP}")
+        request = json.dumps({"card": "ann", "cents": 5, "id": payment_id})
+        options = ("--silent", "--oauth2-bearer", token, "--write-out", " %{http_code}")
+        url = f"http://{address}:3774/drpc/spend?timeout_s=120"
+        body, _, status = self.cluster.run("curl", *options, "--json", request, url).rpartition(" ")
+        return int(status), json.loads(body)
 
     def pod_ids(self):
         return self.kubectl("get", "pods", NIMBUS, *SUPERVISORS, "--output=jsonpath={.items[*].metadata.uid}").split()
@@ -138,10 +149,9 @@ def test_checkpoints_continue_after_nimbus_is_deleted(release):
 
 
 def test_port_forward_reaches_nimbus(release):
-    key = release.kubectl("get", "secret", "rainband-key", r"--output=jsonpath={.data.cluster\.key}")
     (keys := kubernetes.RUN / "keys").mkdir(0o700)
     (keys / "cluster.key").touch(0o600)
-    (keys / "cluster.key").write_bytes(base64.b64decode(key))
+    (keys / "cluster.key").write_bytes(release.read_secret("rainband-key", "cluster.key"))
     with release.cluster.start("kubectl", "port-forward", NIMBUS, "16627:6627", stdout=subprocess.PIPE) as forward:
         try:
             assert "Forwarding" in forward.stdout.readline()
@@ -149,6 +159,22 @@ def test_port_forward_reaches_nimbus(release):
             assert "counting" in release.cluster.run(*command, "-c", f"keys.dir={keys}")
         finally:
             forward.terminate()
+
+
+def test_a_change_counts_once_through_both_drpc_servers_and_a_restart(release):
+    wallet = Path(__file__).with_name("wallet.py").read_text()
+    release.values["jobs"]["wallet"] = {"target": "wallet.py", "files": {"wallet.py": wallet}}
+    release.upgrade()
+    caller, reader = (release.read_secret("rainband-tokens", role).decode() for role in ("call", "read"))
+    assert release.spend(0, "a", reader)[0] == 403
+    assert release.spend(0, "a", caller) == release.spend(1, "a", caller) == (200, 5)
+
+    release.kubectl("delete", "pod", "rainband-drpc-0")
+    release.kubectl("wait", "pod/rainband-drpc-0", "--for=create")
+    release.kubectl("wait", "pod/rainband-drpc-0", "--for=condition=Ready", "--timeout=2m")
+    assert release.spend(0, "a", caller) == (200, 5)
+    assert release.spend(0, "b", caller) == (200, 10)
+    release.rainband("kill", "wallet", "--drop-state")
 
 
 def test_a_removed_job_keeps_running_and_a_new_one_gets_a_variable_from_env_from(release):
