@@ -57,10 +57,12 @@ def create(user, served, name):
 
 
 def forget_token(user, served):
-    user.browser.open(f"{served.address}/#/cluster")
-    user.element("h1")
+    # Not on the page itself, which stores the token again if it is still checking it.
+    user.browser.open(f"{served.address}/api/me")
+    user.browser.until_true("location.pathname === '/api/me'")
     user.browser.run("sessionStorage.clear(); localStorage.clear()")
-    user.browser.reload()
+    user.browser.open(f"{served.address}/#/cluster")
+    user.browser.until_text("A token is needed")
 
 
 def post(second, language, *tags):
