@@ -1,4 +1,4 @@
-# In the root of the repository: docker build -f deploy/Dockerfile -t rainband:0.19.0 .
+# In the root of the repository: docker build -f deploy/Dockerfile -t rainband:0.20.0 .
 ARG PYTHON=3.14
 
 FROM python:${PYTHON} AS build

@@ -3,7 +3,7 @@
 name: rainband
 
 x-image: &image
-  image: rainband:0.19.0
+  image: rainband:0.20.0
   pull_policy: never
   init: true
   cap_drop: [ALL]
