@@ -4,7 +4,6 @@ import json
 import os
 import re
 import subprocess
-from statistics import median
 
 import pytest
 
@@ -30,17 +29,9 @@ def test_the_install_from_a_clone_runs_the_first_job(tmp_path):
     assert '{"key":"rain","value":2}' in done.stdout, done.stderr
 
 
-def test_the_table_of_speed_has_the_stored_results():
+def test_the_table_of_speed_names_the_release_and_the_build():
     results = json.loads((ROOT / "docs" / "benchmarks" / "results.json").read_text())
     (releases,) = re.findall(r"Measured with rainband (.*) on two", README)
     for name in "everyday", "whole-jobs", "nexmark":
         assert results["runs"][name]["rainband"] in releases
         assert results["runs"][name]["build"] in README
-
-    cells = [results["everyday"]["rounds"]["words"][engine] for engine in ("streams", "pathway", "loop")]
-    cells += [results["whole-jobs"]["orders"][engine] for engine in ("rainband", "pathway", "loop")]
-    cells += [results["whole-jobs"]["csv"][engine] for engine in ("rainband", "loop")]
-    figures = re.findall(r"\| ([\d.]+) \(([\d.]+)–([\d.]+)\) ", README.replace(",", ""))
-    shown = [float(figure) for cell in figures for figure in cell]
-    expected = [pick(rounds) for rounds in cells for pick in (median, min, max)]
-    assert shown == pytest.approx(expected, rel=0.005, abs=0.005)

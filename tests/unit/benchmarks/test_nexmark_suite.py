@@ -23,7 +23,9 @@ def test_the_pages_show_the_mean_and_the_worst_query():
     results = json.loads(report.RESULTS.read_text())
     results["nexmark"] = {"events": 400_000, "queries": queries, **summaries}
     results["runs"]["nexmark"] = results["runs"]["everyday"]
-    assert "| 0.53× | 2× (query 16) |" in readme(report.README.read_text(), results)
+    (row,) = [line for line in readme(report.README.read_text(), results).splitlines() if "Nexmark queries" in line]
+    assert "| 0.53× |" in row
+    assert "query 16 (2×)" in row
     assert "| 3, join | 4 | 8 | 0.5 (0.5–0.5)× | 16 | 0.25× |" in page(TEMPLATE.read_text(), results)
     assert "400 k events" in page(DETAILS_TEMPLATE.read_text(), results)
 

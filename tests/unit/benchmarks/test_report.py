@@ -87,8 +87,8 @@ def test_the_readme_shows_the_stored_results() -> None:
 
 def test_the_readme_names_the_version_that_was_measured() -> None:
     results = json.loads(RESULTS.read_text())
-    for name in "everyday", "whole-jobs", "nexmark", "common-jobs":
-        results["runs"][name]["rainband"] = "9.8.7"
+    for run in results["runs"].values():
+        run["rainband"] = "9.8.7"
     assert "Measured with rainband 9.8.7 on" in readme(report.README.read_text(), results)
     results["runs"]["nexmark"]["rainband"] = "9.8.6"
     assert "Measured with rainband 9.8.6 and 9.8.7 on" in readme(report.README.read_text(), results)
