@@ -133,7 +133,7 @@ class Commands(click.Group):
 @click.option("--version", is_flag=True, help="Show the version and whether it is compiled.")
 @click.pass_context
 def rainband(ctx: click.Context, version: bool) -> None:
-    """Storm for Python: run topologies of spouts and bolts, here or on a cluster, without losing a tuple."""
+    """Run stream processing jobs, written in Python or SQL, here or on a cluster."""
     from rainband.build import VERSION, describe
 
     if version:
