@@ -40,8 +40,8 @@ class ErrorPrinter:
         text = error.error
         if error.traceback:
             self._exception_names.add(text.partition(":")[0])
-            on_tuple = f" on {error.tuple}" if error.tuple else ""
-            text = f"error{on_tuple} (repeats are not shown)\n{error.traceback.rstrip()}"
+            where = f" in {error.function}" if error.function else f" on {error.tuple}" if error.tuple else ""
+            text = f"error{where} (repeats are not shown)\n{error.traceback.rstrip()}"
         elif error.count and any(name in text for name in self._exception_names):
             return  # a spout has dead-lettered a row for an exception that was printed
         with suppress(OSError, ValueError, AttributeError):  # a closed or missing stderr must not end the worker

@@ -53,7 +53,7 @@ def describe_error(error: ErrorRecord, count: int = 1, labels: Mapping[str, str]
     who = f"{error.host}:{error.port}" if error.component.startswith("__") else error.component
     who = labels.get(who, who)
     where = ", ".join(filter(None, (place(error), f"{count:,} times" if count > 1 else "")))
-    line = f"{who}: {error.error}" + (f" ({where})" if where else "")
+    line = f"{who}: {error.text}" + (f" ({where})" if where else "")
     return one_line(f"{line} on {error.tuple}" if error.tuple else line)
 
 

@@ -76,7 +76,7 @@ class LiveView:
     def _look(self) -> str:
         statistics = self._running.statistics()
         self._rows += self._tap.arrived()
-        self._drained_looks = self._drained_looks + 1 if statistics.drained else 0
+        self._drained_looks = self._drained_looks + 1 if statistics.is_finished else 0
         if self._drained_looks > 2:  # the last rows arrive a moment later
             self.stop()
         fields = list(dict.fromkeys([name for row in self._rows for name in row.values]))
@@ -88,7 +88,7 @@ class LiveView:
 def summary_of(statistics: Statistics) -> str:
     """Return the HTML with a topology's verdict and the counts of its components."""
     health = statistics.health
-    state = "drained" if statistics.drained else health.verdict.value
+    state = "drained" if statistics.is_finished else health.verdict.value
     findings = "".join([f"<br>{escape(finding.text)}" for finding in health.findings[:3]])
     rates = []
     for name, one in statistics.components.items():

@@ -75,6 +75,7 @@ def task_statistics(
         executed_per_s=rate(lately.executed, seconds),
         failed_per_s=rate(lately.failed, seconds),
         busy=share(lately.execute_s / max(1, lately.concurrency), seconds),
+        busy_serving=share(sum(lately.served_s.values()), seconds),
         blocked=share(lately.blocked_s, seconds),
         latency=latency_of(lately.latency),
         hot_keys=lately.hot_keys,
@@ -165,6 +166,7 @@ def function_statistics(
         calls_per_s=sum(rate(sum(count.served_calls.get(name, {}).values()), seconds) for count, seconds in lately),
         latency=latency_of(added(count.served_latency.get(name, {}) for count, _ in lately)),
         latency_totals=added(total.served_latency.get(name, {}) for total in totals),
+        busy=sum(share(count.served_s.get(name, 0.0), seconds) for count, seconds in lately) / max(1, len(lately)),
     )
 
 

@@ -53,7 +53,10 @@ def demand_between(plan: Plan, first: Statistics, last: Statistics) -> Demand:
     for task, share in computing_spouts(last):
         busy[task.component] = busy.get(task.component, 0.0) + share
     factors = shortfalls(plan, first, last)
-    work = {name: share * factors[name] for name, share in busy.items()}
+    work = {}
+    for name, share in busy.items():  # a backlog of rows says nothing about calls
+        serving = min(share, sum([task.busy_serving for task in last.tasks if task.component == name]))
+        work[name] = serving + (share - serving) * factors[name]
     other_cpu = sum([max(0.0, load.cpu - load.loop - IDLE_CPU) for load in last.worker_loads])
     overall = sum(work.values()) / total if (total := sum(busy.values())) else 1.0
     return Demand(busy, work, frozenset(concurrency), overall * other_cpu)

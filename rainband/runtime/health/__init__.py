@@ -13,6 +13,7 @@ and give `ComponentStatistics` or `TaskStatistics` a field of the same name.
 - `awaited_sources`: which results wait for a source that is down or idle.
 - `replication_slots`: replication slots that unfinished rows hold back.
 - `bad_rows`: the findings on dead letters and late rows, and their tolerance.
+- `served_functions`: the findings on functions that keep failing.
 - `row_safety`: whether the rows of a finding are safe, which its advice says first.
 - `plan_facts`: what the verdict and the advice know of the plan.
 

@@ -54,6 +54,7 @@ UNORDERED = "If the order does not matter, pass parallelism=2, which lets it sca
 READ_MORE = "Read more per call, or add tasks and workers with rebalance -p."
 UNBLOCK = "If it waits for data there, set blocking = True, or return at once when there is no row."
 WAITING_SPOUTS = 0.3  # of a worker's time. They get about half of it while other tasks have work
+SLOW_FUNCTIONS = 0.4  # of a full worker's time. Beside a backlog, served functions get no more than half of it
 SLOWER_BOLT = 1.5  # a bolt that is this many times as busy as those spouts is the bottleneck instead
 SLOW_ROW_S = 0.001  # in next_tuple: a spout that needs less for a row does not wait
 UNDIVIDED = "Its grouping or topology.max.task.parallelism rules out more tasks. Change that, or make it faster."
@@ -85,6 +86,12 @@ def diagnose(statistics: Statistics, has_budget: bool = False, terms: Terms = US
     # A queue takes a while to fill, and until then no spout is held back.
     crowded = [task for task in statistics.tasks if (task.host, task.port) in places and task.busy >= SOME_WORK]
     piles_up = any(task.queued > task.concurrency + QUEUE_S * task.executed_per_s for task in beside + crowded)
+    if (function := _slow_function(statistics, loads, terms)) is not None:
+        return function
+    if statistics.drained:
+        names = listed([f"`{name}`" for component in statistics.components.values() for name in component.functions])
+        text = f"The sources have ended, and it keeps serving {names}."
+        return Diagnosis(Cause.SLOW_SOURCE, text, component=held_back.component)
     if (sink := _slow_writes(statistics, terms)) is not None:
         return sink
     if (waiting := _waiting_spout(statistics)) is not None:
@@ -168,7 +175,7 @@ def full_places(statistics: Statistics) -> set[tuple[str, int]]:
 
 def _not_at_work(statistics: Statistics) -> Diagnosis | None:
     """The reason why nothing can be said about its speed, if there is one."""
-    if statistics.drained:
+    if statistics.is_finished:
         if open_results := describe_open_results(statistics):
             return Diagnosis(Cause.FINISHED, f"This run is done. {open_results}")
         return Diagnosis(Cause.FINISHED, "Everything is done: the sources have ended, and nothing is pending.")
@@ -295,6 +302,24 @@ def _slow_writes(statistics: Statistics, terms: Terms) -> Diagnosis | None:
             cure = "Make its writes faster"
             cure += ", or give it more tasks." if terms.of(name).divides else "."
             return Diagnosis(Cause.SLOW_SINK, text, cure, name)
+    return None
+
+
+def _slow_function(statistics: Statistics, loads: Sequence[WorkerLoad], terms: Terms) -> Diagnosis | None:
+    """Explain that the calls of a served function fill one of the full loops of `loads`, if they do."""
+    for load in loads:
+        tasks = [task for task in statistics.tasks if (task.host, task.port) == (load.host, load.port)]
+        if (busy := sum(task.busy_serving for task in tasks)) >= SLOW_FUNCTIONS:
+            bolt = statistics.components[max(tasks, key=lambda task: task.busy_serving).component]
+            name, function = max(bolt.functions.items(), key=lambda item: item[1].busy)
+            text = (
+                f"The function `{name}` of `{bolt.component}` is the bottleneck: calls take {percent(min(1.0, busy))} "
+                f"of a worker's time, and are answered after {milliseconds(function.latency.p50_s)}."
+            )
+            if not terms.of(bolt.component).divides:
+                return Diagnosis(Cause.SLOW_BOLT, text, UNDIVIDED, bolt.component)
+            cure = _more_workers(statistics, terms, loads, bolt.component, bolt.tasks)
+            return Diagnosis(Cause.SLOW_BOLT, text, cure, bolt.component)
     return None
 
 

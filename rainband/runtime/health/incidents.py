@@ -21,7 +21,7 @@ from rainband.runtime.health.row_safety import with_row_safety
 from rainband.runtime.health.trends import Lately
 
 FAILURES = {"tuples_fail", "trees_fail", "dead_letters"}
-FROM_ERRORS = {*FAILURES, "stuck", "source_down", "held_up"}
+FROM_ERRORS = {*FAILURES, "stuck", "source_down", "held_up", "calls_fail"}
 RETRIES_S = 300.0  # from the error of a row to its dead letter
 
 

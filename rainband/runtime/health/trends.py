@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import defaultdict, deque
+from collections import Counter, defaultdict, deque
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
@@ -45,6 +45,7 @@ class Counts:
     worked_off: int = 0  # rows of the backlog. What a spout has executed are only its calls
     tasks: int = 0
     blocked_s: float = 0.0
+    served_calls: dict[tuple[str, str], int] = field(default_factory=dict)  # by function and outcome
 
 
 @dataclass(slots=True)
@@ -66,6 +67,7 @@ class Trend:
     keeps_emitting: bool = False  # in both halves of the minute
     keeps_failing: bool = False  # likewise
     has_replays: bool = False
+    served_calls: Counter[tuple[str, str]] = field(default_factory=Counter)  # by function and outcome
 
     @property
     def rows(self) -> int:
@@ -187,6 +189,9 @@ def counts_of(beat: WorkerHeartbeat) -> dict[str, Counts]:
         counts.worked_off += task.emitted + task.dead_letters if LAG in task.gauges else task.executed
         counts.tasks += 1
         counts.blocked_s += task.blocked_s
+        for function, outcomes in task.served_calls.items():
+            for outcome, calls in outcomes.items():
+                counts.served_calls[function, outcome] = counts.served_calls.get((function, outcome), 0) + calls
     return found
 
 
@@ -206,6 +211,8 @@ def trends_of(workers: Iterable[WorkerTrends]) -> dict[str, Trend]:
             trend.dead_letters += max(0, now.dead_letters - first.dead_letters)
             trend.late += max(0, now.late - first.late)
             trend.gaps += max(0, now.gaps - first.gaps)
+            for kind, calls in now.served_calls.items():
+                trend.served_calls[kind] += max(0, calls - first.served_calls.get(kind, 0))
             trend.has_replays |= now.letters_replayed > first.letters_replayed
             trend.backlog_grows |= worker.backlogs[name].grows
             trend.awaits_acks |= len(steps) > STEPS and first.pending > 0 and first.acked == now.acked

@@ -43,6 +43,7 @@ from rainband.runtime.health.memory import of_memory, of_memory_kills
 from rainband.runtime.health.next_step import find_failed_windows
 from rainband.runtime.health.plan_facts import USUAL_TERMS, Terms
 from rainband.runtime.health.releases import find_mixed_releases
+from rainband.runtime.health.served_functions import find_failing_functions
 from rainband.runtime.health.trends import MANY_ROWS, STUCK_S, Lately, Trend
 
 CRASH_LOOP = 3  # recent restarts, even if all workers run at this moment
@@ -129,6 +130,7 @@ def of_component(now: Statistics, component: ComponentStatistics, lately: Lately
         text = sentence(f"`{name}` is degraded: {component.degraded}")
         yield degraded("reported", text, see("errors", now.name, name), name)
     yield from find_bad_rows(now, component, lately, terms)
+    yield from find_failing_functions(now, component, lately.of(name))
     if lately.of(name).gaps and component.kind == "spout":
         text = f"`{name}` detected missing rows in its source in the last minute."
         yield degraded("lost_rows", text, see("errors", now.name, name), name)
