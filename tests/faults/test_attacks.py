@@ -82,7 +82,7 @@ def talker(
             made.sndtimeo = int(CALL_S * 1000)
             made.linger = made.sndtimeo if deliver else 0
             if has_key:
-                (cluster_keys().for_links() if kind == zmq.PUSH else cluster_keys()).introduce(made)
+                cluster_keys().introduce(made)
             made.connect(f"tcp://{address}")
             yield made
     finally:

@@ -79,7 +79,7 @@ def test_f44_frames_in_the_name_of_the_dead(case: Case) -> None:
     for worker in case.workers():
         with context.socket(zmq.PUSH) as ghost:
             ghost.linger = int(CALL_S * 1000)
-            case.arena.keys.for_links().introduce(ghost)
+            case.arena.keys.introduce(ghost)
             ghost.connect(f"tcp://127.0.0.1:{worker.port}")
             for seq in range(1, 30):
                 for kind in range(frames.ACKS, frames.DATA + 1):

@@ -8,13 +8,11 @@ from __future__ import annotations
 
 import io
 import pickle
-import sys
-from functools import cache, partial
+from functools import cache
 from importlib import import_module
-from importlib.machinery import ModuleSpec
 from pathlib import Path
 from types import ModuleType
-from typing import Any, cast
+from typing import Any
 
 
 def unpickle(data: bytes) -> Any:
@@ -43,28 +41,6 @@ class MovedUnpickler(pickle.Unpickler):
         if (module, name) == ("cloudpickle.cloudpickle", "subimport"):
             return _import_current
         return super().find_class(current_module(module), name)
-
-
-def allow_old_imports() -> None:
-    """Let this process import moved modules by their old names, for pickles that another library loads."""
-    if _OLD_NAMES not in sys.meta_path:
-        sys.meta_path.insert(0, _OLD_NAMES)  # first, because a checkout may have kept the empty folder of a package
-
-
-class _OldNameImporter:
-    """Imports an old name as an empty package that looks up its attributes in the module of today."""
-
-    def find_spec(self, name: str, path: object, target: object = None) -> ModuleSpec | None:
-        return ModuleSpec(name, cast(Any, self), is_package=True) if current_module(name) != name else None
-
-    def create_module(self, spec: ModuleSpec) -> None:
-        return None
-
-    def exec_module(self, module: ModuleType) -> None:
-        vars(module)["__getattr__"] = partial(getattr, _import_current(module.__name__))
-
-
-_OLD_NAMES = _OldNameImporter()
 
 
 def _import_current(name: str) -> ModuleType:

@@ -4,9 +4,7 @@ A process binds one PULL socket to its slot's port, and connects one PUSH socket
 down, its socket accepts nothing, so `send` returns False instead of queueing frames that may never arrive. When a
 connection breaks, the links send the lost frames again. Networks do not read the content of frames.
 
-With a local key, frames go through Unix sockets instead: see `messaging/zeromq/local_sockets.py`. Workers of 0.18.0
-have none, and use TCP with a password. So the port still accepts that, and a process that has met such a worker answers
-in kind.
+With a local key, frames go through Unix sockets instead: see `messaging/zeromq/local_sockets.py`.
 """
 
 from __future__ import annotations
@@ -81,7 +79,7 @@ class ZmqNetwork:
         key is local, and Refused if the port is in use or no file descriptor is free.
         """
         check_exposure(host, keys)
-        self.keys = keys.for_links()
+        self.keys = keys
         self._local = LocalSockets(keys) if keys.is_local else None
         self._prepare(host, port)
         try:
@@ -89,8 +87,8 @@ class ZmqNetwork:
             self.address = f"{host}:{self.port}"
             self.ip = split_endpoint(self._pull.getsockopt_string(zmq.LAST_ENDPOINT))[0].partition("%")[0]
             if self._local is not None:
-                # libzmq gives each listener a copy of the options, so the port keeps asking for the password.
-                self._pull.plain_server = False
+                # libzmq gives each listener a copy of the options, so the port keeps asking for the key.
+                self._pull.curve_server = False
                 self._pull.zap_domain = LOCAL_DOMAIN
                 self._local.listen(self._pull, self.address)
         except Exception:
@@ -98,8 +96,6 @@ class ZmqNetwork:
             self._bell.close()
             self._end_context()
             raise
-        self._upgraded: set[str] = set()  # the peers that have had a Unix socket
-        self._outdated: set[str] = set()  # those that are taken for workers of 0.18.0
         self._outgoing = OutgoingSockets(partial(self._make, zmq.PUSH, server=False), RACE_AFTER_S)
         self._out = self._outgoing.sockets
         self._blocked_since = self._outgoing.blocked_since
@@ -161,7 +157,7 @@ class ZmqNetwork:
         must not be able to stop this process. Also returns None if no file descriptor is free.
         """
         try:
-            if self._local is None or address in self._outdated:
+            if self._local is None:
                 return self._outgoing.connect(address)
             split_address(address)
             socket = make_socket(
@@ -219,30 +215,12 @@ class ZmqNetwork:
             socket.getsockopt(zmq.EVENTS)
         if self._local is not None:
             self._restore_socket(self._local)
-            self._follow_upgrade(self._local)
 
     def _restore_socket(self, local: LocalSockets) -> None:
         """Listen again if a cleanup of temporary files has deleted the Unix socket."""
         if not local.has_socket(self.address):
             with contextlib.suppress(NotAllowed, Refused):  # then peers report that this process does not answer
                 local.listen(self._pull, self.address)
-
-    def _follow_upgrade(self, local: LocalSockets) -> None:
-        """Use TCP for peers that never listened on a Unix socket, once a worker of 0.18.0 has given the password.
-
-        That worker offers it to the same ports anyway.
-        """
-        if not self._gate.has_accepted_password:
-            return
-        for address in self._out.keys() - self._upgraded:
-            if local.has_listener(address):
-                self._upgraded.add(address)
-                if address in self._outdated:
-                    self._outdated.remove(address)
-                    self._outgoing.disconnect(address)
-            elif address not in self._outdated:
-                self._outdated.add(address)
-                self._outgoing.disconnect(address)
 
     @property
     def refused(self) -> int:

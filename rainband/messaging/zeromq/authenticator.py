@@ -26,10 +26,8 @@ class KeyAuthenticator:
     """
 
     def __init__(self, context: zmq.Context[zmq.Socket[bytes]], keys: Keys) -> None:
-        # Each socket offers only one of the two mechanisms, so a password cannot stand in for the key.
-        self._accepted = {b"CURVE": zmq.utils.z85.decode(keys.public), b"PLAIN": keys.password}
+        self._accepted = zmq.utils.z85.decode(keys.public)
         self.refused = 0
-        self.has_accepted_password = False
         self._clock = SystemClock()
         self._tell_at = self._clock.now()
         self._socket = context.socket(zmq.REP)
@@ -50,11 +48,8 @@ class KeyAuthenticator:
         version, request = (parts + [b"1.0", b""])[:2] if len(parts) < 2 else parts[:2]
         if parts[2:3] == [LOCAL_DOMAIN]:
             return [version, request, b"200", b"OK", b"", b""]
-        if len(parts) >= 7 and version == b"1.0":
-            expected = self._accepted.get(parts[5])
-            if expected is not None and compare_digest(parts[-1], expected):
-                self.has_accepted_password |= parts[5] == b"PLAIN"
-                return [version, request, b"200", b"OK", b"", b""]
+        if len(parts) >= 7 and (version, parts[5]) == (b"1.0", b"CURVE") and compare_digest(parts[6], self._accepted):
+            return [version, request, b"200", b"OK", b"", b""]
         self._refuse(parts[3].decode(errors="replace")[:80] if len(parts) > 3 else "an unknown address")
         return [version, request, b"400", b"unknown key", b"", b""]
 

@@ -12,8 +12,6 @@ import os
 import stat
 from contextlib import suppress
 from pathlib import Path
-from socket import AF_UNIX
-from socket import socket as open_socket
 
 import zmq
 
@@ -43,16 +41,6 @@ class LocalSockets:
 
     def has_socket(self, address: str) -> bool:
         return os.path.exists(self.find_path(address))
-
-    def has_listener(self, address: str) -> bool:
-        """Whether a living process listens there. A killed one leaves its socket's file behind."""
-        try:
-            with open_socket(AF_UNIX) as probe:
-                probe.setblocking(False)
-                probe.connect(str(self.find_path(address)))
-        except OSError:
-            return False
-        return True
 
     def listen(self, socket: Socket, address: str) -> None:
         """Bind `socket`, which replaces that of a dead process. Raises NotAllowed or Refused.

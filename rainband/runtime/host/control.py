@@ -3,9 +3,8 @@
 The supervisor gives each worker a token when it starts it, and accepts messages for that slot only with this token; all
 others are dropped and counted. Either side may die and return: the worker then connects again and says Hello again.
 
-Any user can listen on the port of a dead supervisor, to which its workers keep connecting. So a token also names an
-encrypted port and the public key of its supervisor, and a worker talks only to the process that has the secret half.
-Workers of 0.18.0 send the whole token to the plain `address`, and supervisors of 0.18.0 have only that.
+Any user can listen on the port of a dead supervisor, to which its workers keep connecting. So a token also names the
+port and the public key of its supervisor, and a worker talks only to the process that has the secret half.
 """
 
 from __future__ import annotations
@@ -35,6 +34,7 @@ from rainband.messaging.zeromq.sockets import (
 from rainband.runtime.host.messages import FromWorker, Hello, ToWorker
 
 MESSAGE_BYTES_MAX = 16 * 1024 * 1024
+ENCRYPTED_BYTES_MAX = MESSAGE_BYTES_MAX + ENCRYPTION_BYTES
 MESSAGES_QUEUED_MAX = 1000
 TOKEN_BYTES_MIN = 16
 _TOKEN_WITH_KEY = re.compile(r".+@(?P<port>\d+)@(?P<key>[0-9a-f]{80})")
@@ -54,17 +54,13 @@ class ControlServer:
         self._peers: dict[int, bytes] = {}
         self._context = new_context()
         self._router = make_socket(
-            self._context, zmq.ROUTER, server=True, high_water=MESSAGES_QUEUED_MAX, bytes_max=MESSAGE_BYTES_MAX
+            self._context, zmq.ROUTER, server=True, high_water=MESSAGES_QUEUED_MAX, bytes_max=ENCRYPTED_BYTES_MAX
         )
         self._router.setsockopt(zmq.ROUTER_MANDATORY, 1)
-        self._public_key, secret_key = zmq.curve_keypair()
+        self._router.curve_server = True
+        self._public_key, self._router.curve_secretkey = zmq.curve_keypair()
         try:
             self.port = bind(self._router, "127.0.0.1", 0)
-            # libzmq gives each listener a copy of the options, so the first port stays plain.
-            self._router.curve_server = True
-            self._router.curve_secretkey = secret_key
-            self._router.setsockopt(zmq.MAXMSGSIZE, MESSAGE_BYTES_MAX + ENCRYPTION_BYTES)
-            self._encrypted_port = bind(self._router, "127.0.0.1", 0)
         except Exception:
             self._context.term()
             raise
@@ -73,7 +69,7 @@ class ControlServer:
 
     def make_token(self, secret: str) -> str:
         """Return a token with which workers reach this server alone, and encrypt what they send."""
-        return f"{secret}@{self._encrypted_port}@{self._public_key.hex()}"
+        return f"{secret}@{self.port}@{self._public_key.hex()}"
 
     def admit(self, port: int, token: str) -> None:
         """Accept the worker at slot `port` by `token`. An earlier token of the slot is no longer valid."""
@@ -139,21 +135,21 @@ class ControlLink:
     def __init__(self, address: str, token: str, port: int) -> None:
         """Connect to the ControlServer at `address`, with the `token` and `port` of our slot. Does not wait for it.
 
-        Raises UsageError for a bad address.
+        Raises UsageError for a bad address or token.
         """
-        host, server_port = split_address(address)
+        host, _ = split_address(address)
+        server = _TOKEN_WITH_KEY.fullmatch(token)
+        if server is None:
+            raise UsageError(f"the token for {address} names no key", "Upgrade the supervisor, and restart it")
         self._head = _PORT.pack(port) + token.encode()
         self._context = new_context()
         self.socket = make_socket(
-            self._context, zmq.DEALER, server=False, high_water=MESSAGES_QUEUED_MAX, bytes_max=MESSAGE_BYTES_MAX
+            self._context, zmq.DEALER, server=False, high_water=MESSAGES_QUEUED_MAX, bytes_max=ENCRYPTED_BYTES_MAX
         )
         try:
-            if server := _TOKEN_WITH_KEY.fullmatch(token):
-                server_port = int(server["port"])
-                self.socket.curve_publickey, self.socket.curve_secretkey = zmq.curve_keypair()
-                self.socket.curve_serverkey = bytes.fromhex(server["key"])
-                self.socket.setsockopt(zmq.MAXMSGSIZE, MESSAGE_BYTES_MAX + ENCRYPTION_BYTES)
-            self.socket.connect(endpoint(host, server_port))
+            self.socket.curve_publickey, self.socket.curve_secretkey = zmq.curve_keypair()
+            self.socket.curve_serverkey = bytes.fromhex(server["key"])
+            self.socket.connect(endpoint(host, int(server["port"])))
         except zmq.ZMQError as error:
             self.close()
             raise UsageError(f"cannot connect to {address}: {error.strerror}") from None

@@ -116,7 +116,7 @@ def test_a_deleted_socket_is_made_again(keys, start):
     assert receive(receiver) == [b"row"]
 
 
-def test_the_port_refuses_a_sender_without_the_password(start, context):
+def test_the_port_refuses_a_sender_without_the_key(start, context):
     network = start()
     with context.socket(zmq.PUSH) as stranger, stranger.get_monitor_socket(zmq.EVENT_DISCONNECTED) as monitor:
         stranger.connect(f"tcp://{network.address}")
@@ -124,32 +124,3 @@ def test_the_port_refuses_a_sender_without_the_password(start, context):
         assert monitor.poll(100_000)
         stranger.close(linger=0)
     assert network.receive() == []
-
-
-def test_a_worker_of_the_previous_release_is_answered_over_tcp_until_it_is_replaced(keys, start, context):
-    network = start()
-    with context.socket(zmq.PULL) as old_input, context.socket(zmq.PUSH) as old_output:
-        old_input.linger = old_output.linger = 0
-        logins = context.socket(zmq.REP)
-        logins.bind("inproc://zeromq.zap.01")
-        keys.for_links().protect(old_input)
-        port = old_input.bind_to_random_port("tcp://127.0.0.1")
-        keys.for_links().introduce(old_output)
-        old_output.connect(f"tcp://{network.address}")
-        old_output.send(b"hello")
-        assert receive(network) == [b"hello"]
-        address = f"127.0.0.1:{port}"
-        with socket.socket(socket.AF_UNIX) as killed:  # an earlier worker on that port has left its file
-            killed.bind(str(LocalSockets(keys).find_path(address)))
-        assert not network.send(address, b"answer")
-        network.close_unused({address})
-        network.send(address, b"answer")
-        assert logins.poll(100_000)
-        assert logins.recv_multipart()[-1] == keys.password
-        logins.close(linger=0)
-    context.term()
-    upgraded = start(port)
-    network.close_unused({address})
-    send(network, address, b"row")
-    assert receive(upgraded) == [b"row"]
-    assert network._out[address].last_endpoint.startswith(b"ipc://")

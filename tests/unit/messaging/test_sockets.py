@@ -39,7 +39,8 @@ def sockets() -> Iterator[dict[str, Socket]]:
     """Every kind of socket that the product makes, as it makes it."""
     with contextlib.ExitStack() as stack:
         server, client = RpcServer("127.0.0.1", 0, LOCAL_KEYS), RpcClient([NOBODY], keys=LOCAL_KEYS)
-        supervisor, link = ControlServer(), ControlLink(NOBODY, "t" * 32, 6700)
+        supervisor = ControlServer()
+        link = ControlLink(NOBODY, supervisor.make_token("t" * 32).replace(f"@{supervisor.port}@", "@9@"), 6700)
         worker = ZmqNetwork("127.0.0.1", 0, LOCAL_KEYS)
         for made in (server, client, supervisor, link, worker):
             stack.callback(made.close)
@@ -54,7 +55,7 @@ def sockets() -> Iterator[dict[str, Socket]]:
 def test_every_socket_is_bounded_and_notices_half_open_connections(sockets: dict[str, Socket], name: str) -> None:
     made = sockets[name]
     assert made.getsockopt(zmq.LINGER) == 0
-    has_key = not name.startswith("worker to")
+    has_key = name != "worker to worker"
     assert made.getsockopt(zmq.MAXMSGSIZE) == BYTES_MAX[name] + has_key * ENCRYPTION_BYTES
     assert made.getsockopt(zmq.HEARTBEAT_IVL) == 1000
     assert made.getsockopt(zmq.HEARTBEAT_TIMEOUT) == 5000

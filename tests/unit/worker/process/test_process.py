@@ -81,13 +81,12 @@ def test_a_line_to_nobody(tmp_path: Path) -> None:
     line.close()
 
 
-@pytest.mark.parametrize("is_encrypted", [True, False])
-def test_each_supervisor_is_greeted_first(tmp_path: Path, is_encrypted: bool) -> None:
+def test_each_supervisor_is_greeted_first(tmp_path: Path) -> None:
     line = SupervisorLink(tmp_path, HELLO)
     clock = SystemClock()
     for number in range(2):
         server = ControlServer()
-        token = server.make_token(TOKEN) if is_encrypted else TOKEN  # as a supervisor of 0.18.0 writes it
+        token = server.make_token(TOKEN)
         server.admit(6700, token)
         write_control(tmp_path, server.address, token)
         line.renew()
@@ -107,7 +106,7 @@ def test_each_supervisor_is_greeted_first(tmp_path: Path, is_encrypted: bool) ->
 
 
 @pytest.mark.parametrize("is_encrypted", [True, False])
-def test_a_listener_on_the_ports_of_a_dead_supervisor_hears_nothing(tmp_path: Path, is_encrypted: bool) -> None:
+def test_a_listener_on_the_port_of_a_dead_supervisor_hears_nothing(tmp_path: Path, is_encrypted: bool) -> None:
     server = ControlServer()
     token = server.make_token(TOKEN)
     write_control(tmp_path, server.address, token)
@@ -116,8 +115,7 @@ def test_a_listener_on_the_ports_of_a_dead_supervisor_hears_nothing(tmp_path: Pa
         if is_encrypted:
             listener.curve_server = True
             listener.curve_secretkey = zmq.curve_keypair()[1]
-        for port in server.port, token.split("@")[1]:
-            listener.bind(f"tcp://127.0.0.1:{port}")
+        listener.bind(f"tcp://{server.address}")
         line = SupervisorLink(tmp_path, HELLO)
         events.rcvtimeo = 10_000
         while (event := recv_monitor_message(events)["event"]) != zmq.EVENT_DISCONNECTED:
