@@ -6,6 +6,7 @@ If the user has a `select.py`, a later `import select` in rainband or in a packa
 from __future__ import annotations
 
 import importlib
+import os
 import sys
 from importlib.machinery import (
     BYTECODE_SUFFIXES,
@@ -17,31 +18,55 @@ from importlib.machinery import (
     SourceFileLoader,
     SourcelessFileLoader,
 )
+from pathlib import Path
 from types import ModuleType
+from typing import override
 
 from rainband.errors import InvalidTopology
 from rainband.topology.plan import Plan
 
 WORKER_IMPORTS = "topology.worker.imports"
-LOADERS = (
-    (ExtensionFileLoader, EXTENSION_SUFFIXES),
-    (SourceFileLoader, SOURCE_SUFFIXES),
-    (SourcelessFileLoader, BYTECODE_SUFFIXES),
-)
+
+
+class UncachedLoader(SourceFileLoader):
+    """Loads a source file without writing its bytecode."""
+
+    @override
+    def set_data(self, path: str, data: object, *, _mode: int = 0o666) -> None:
+        pass
 
 
 class UserModules(FileFinder):
     """Finds the modules of a directory, except those that have the name of a standard library module."""
 
+    def __init__(self, directory: str, source_loader: type[SourceFileLoader]) -> None:
+        super().__init__(
+            directory,
+            (ExtensionFileLoader, EXTENSION_SUFFIXES),
+            (source_loader, SOURCE_SUFFIXES),
+            (SourcelessFileLoader, BYTECODE_SUFFIXES),
+        )
+
     def find_spec(self, fullname: str, target: ModuleType | None = None) -> ModuleSpec | None:
         return None if fullname in sys.stdlib_module_names else super().find_spec(fullname, target)
 
 
-def add_to_path(directory: str) -> None:
+def add_to_path(directory: str, source_loader: type[SourceFileLoader] = SourceFileLoader) -> None:
     """Make `directory` the first entry of sys.path."""
     sys.path.insert(0, directory)
-    sys.path_importer_cache[directory] = UserModules(directory, *LOADERS)
+    sys.path_importer_cache[directory] = UserModules(directory, source_loader)
     importlib.invalidate_caches()
+
+
+def write_no_bytecode_in(folder: Path) -> None:
+    """Import the packages inside `folder` without writing their bytecode. Libraries elsewhere keep theirs."""
+
+    def make_finder(directory: str) -> UserModules:
+        if not (os.path.isdir(directory) and Path(directory).resolve().is_relative_to(folder.resolve())):
+            raise ImportError(f"{directory} is not in {folder}")  # the next hook takes it
+        return UserModules(directory, UncachedLoader)
+
+    sys.path_hooks.insert(0, make_finder)
 
 
 def remove_from_path(directory: str) -> None:

@@ -201,7 +201,8 @@ def build(lines: Sequence[str], project: Path, cache: Path) -> Path:
         with tempfile.TemporaryDirectory(dir=cache) as scratch, _limits(lines) as limits:
             fresh = Path(scratch, "new")
             _uv(["venv", "--relocatable", "--no-project", str(fresh)], (), project)
-            options = [*limits, *_choose_strategy(lines)]
+            # Without bytecode, the first worker would need four times as long to import a library such as pandas.
+            options = ["--compile-bytecode", *limits, *_choose_strategy(lines)]
             _uv(["pip", "install", "-r", "-", *options], [*lines, *hashed_pins], project, str(fresh / "bin" / "python"))
             # --system-site-packages would miss a rainband that is in a virtual environment itself.
             ours = "".join([f"import site; site.addsitedir({path!r})\n" for path in _own_sites()])

@@ -74,6 +74,16 @@ def test_workers_import_from_src(code):
     subprocess.run([sys.executable, "-c", f"{enter}; import stall.venv"], cwd=code.parent, check=True)
 
 
+def test_workers_cache_the_bytecode_of_libraries_but_not_of_the_job(code, tmp_path):
+    (tmp_path / "library.py").touch()
+    enter = "import pathlib, rainband.worker.process.code as code; code.enter_code(pathlib.Path.cwd())"
+    program = f"import sys; sys.dont_write_bytecode = False; sys.path.append({str(tmp_path)!r}); {enter}"
+    program += "; import library, stall.venv, stall_job"
+    subprocess.run([sys.executable, "-c", program], cwd=code.parent, check=True)
+    assert len(list(tmp_path.glob("__pycache__/library.*.pyc"))) == 1
+    assert list(code.rglob("*.pyc")) == []
+
+
 def test_only_bytecode_needs_the_python_that_made_it(topology, code):
     def load(name, python):
         return new_instance(code.parent, topology.plan.components[name], python)
