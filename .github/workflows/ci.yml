@@ -10,6 +10,10 @@ on:
 permissions:
   contents: read
 
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: true
+
 env:
   RAINBAND_COMPILE: "1"
 
@@ -20,31 +24,29 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        os: [ubuntu-latest]
-        python: ["3.14", "3.15"]
+        # The job `full` runs the quick suite on Linux with Python 3.14, and builds the manual.
         include:
+          - {os: ubuntu-latest, python: "3.15"}
           - {os: macos-latest, python: "3.14"}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0  # a test runs the previous release
-      - uses: actions/setup-python@v5
+      - uses: actions/setup-python@v7
         with:
           python-version: ${{ matrix.python }}
-      - uses: actions/cache@v4
+      - uses: actions/cache@v6
         with:
           path: ~/.cache/uv
           key: libraries-${{ matrix.os }}-${{ matrix.python }}-${{ hashFiles('tests/constraints.txt') }}
       - run: make test PYTHON=python
-      - run: make docs PYTHON=python
-        if: matrix.python == '3.14'
 
   full:
     uses: ./.github/workflows/with-servers.yml
     with:
       name: full
       command: .ci/run
-      minutes: 90
+      minutes: 60
 
   image:
     runs-on: ubuntu-latest
@@ -52,7 +54,7 @@ jobs:
     env:
       COMPOSE_FILE: deploy/compose.yaml
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: docker compose build
       - run: docker compose up --wait --wait-timeout 180 nimbus supervisor-1 supervisor-2 ui
       - run: docker compose logs
@@ -66,12 +68,12 @@ jobs:
       matrix:
         os: [ubuntu-latest, ubuntu-24.04-arm, macos-latest]
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: pipx run --spec 'cibuildwheel>=4.4,<5' cibuildwheel --output-dir dist
       # The source archive must compile before it is uploaded.
       - run: pipx run build --sdist && pipx run --spec dist/*.tar.gz rainband --version | grep -F '(compiled)'
         if: matrix.os == 'ubuntu-latest'
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: dist-${{ matrix.os }}
           path: dist/

@@ -23,19 +23,19 @@ jobs:
       image: node:26-bookworm
       options: --init --privileged
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0
       # Both git and tools/as_mac_user.py need the checkout to belong to the user who runs them.
       - run: chown -R root:root .
       - run: apt-get update && apt-get install -y ${{ inputs.packages }}
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - run: |
           micromamba create -qy --prefix /opt/tools -c conda-forge python=$(cat .python-version) python-gil pip gcc=16 openjdk=25 maven
           echo /opt/tools/bin >> "$GITHUB_PATH"
-      - uses: actions/cache@v4
+      - uses: actions/cache@v6
         with:
           path: |
             ~/.cache
