@@ -11,6 +11,7 @@ import pytest
 from kit.releases import RELEASES
 
 ROOT = Path(__file__).parents[2]
+OWN_LIBRARIES = ROOT / ".venv" / "previous"  # make installs tests/requirements-previous.txt there
 
 
 @dataclass(frozen=True)
@@ -25,8 +26,8 @@ class Release:
 
     @property
     def prefix(self):
-        """Makes a command run this release. Its bytecode is cached, because many processes import it."""
-        path = os.pathsep.join(filter(None, [str(self.folder), os.environ.get("PYTHONPATH")]))
+        """Makes a command run this release with its own sqlglot. Many processes import it, so it caches bytecode."""
+        path = os.pathsep.join(filter(None, [str(self.folder), str(OWN_LIBRARIES), os.environ.get("PYTHONPATH")]))
         return ["env", "-u", "PYTHONDONTWRITEBYTECODE", f"PYTHONPATH={path}"]
 
 

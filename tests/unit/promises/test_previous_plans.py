@@ -6,6 +6,7 @@ import sys
 from pathlib import Path
 
 from kit.previous_release import ROOT
+from kit.releases import RELEASES
 from rainband.build import PREVIOUS_RELEASE, VERSION
 
 SCRIPT = Path(__file__).with_name("packed_jobs.py")
@@ -23,6 +24,11 @@ ARGUMENTS = {
 
 def test_the_previous_release_is_the_newest_frozen_one(previous_release):
     assert previous_release.version == PREVIOUS_RELEASE != VERSION
+
+
+def test_the_previous_release_has_the_sqlglot_of_its_own_lock(previous_release):
+    lock = subprocess.check_output(["git", "show", f"{RELEASES[-1]}:tests/constraints.txt"], cwd=ROOT, text=True)
+    assert (ROOT / "tests" / "requirements-previous.txt").read_text().split()[-1] in lock.split()
 
 
 def test_the_examples_of_the_previous_release_load(previous_release, tmp_path):
