@@ -1,10 +1,11 @@
-"""CI's sample of costly cases rotates, and spares the tests with real processes and stored data."""
+"""CI runs the core, and all other costly tests take turns."""
 
 from pathlib import Path
 from typing import NamedTuple
 
 import pytest
 
+from kit import always
 from kit.quick_sample import draw_fixed_sample
 from kit.sampling import draw_sample
 
@@ -22,37 +23,56 @@ def list_cases(path, marker):
     return [Case(f"tests/{path}::test_it[{number}]", marker) for number in range(18)]
 
 
+def count_turns(cases, is_repeat=False, changed=frozenset()):
+    """Return in how many of six turns each of the cases runs."""
+    samples = [draw_sample(cases, str(turn), is_repeat, changed) for turn in range(7, 13)]
+    return {sum(case in sample for sample in samples) for case in cases}
+
+
 @pytest.mark.parametrize(
-    ("path", "marker", "is_repeat", "count"),
+    ("path", "marker", "is_repeat", "turns"),
     [
-        ("unit/sql/test_joins.py", "slow", False, 3),
-        ("unit/sql/test_joins.py", "", False, 18),
-        ("unit/sql/test_joins.py", "", True, 3),
-        ("unit/test_growth.py", "skipif", True, 18),
-        ("unit/promises/test_stored_data.py", "slow", False, 18),
-        ("examples/test_guide.py", "slow", False, 18),
-        ("integration/test_kafka.py", "", False, 18),
-        ("faults/test_kills.py", "", False, 18),
+        ("unit/sql/test_joins.py", "slow", False, 1),
+        ("unit/sql/test_joins.py", "", False, 6),
+        ("unit/sql/test_joins.py", "", True, 1),
+        ("unit/test_growth.py", "skipif", True, 6),
+        ("simulation/test_streams.py", "", False, 1),
+        ("integration/test_rpc.py", "", False, 2),
+        ("integration/test_earlier_releases.py", "core", False, 6),
+        ("faults/test_kills.py", "", False, 6),
     ],
 )
-def test_only_costly_or_repeated_cases_are_sampled(path, marker, is_repeat, count):
-    assert len(draw_sample(list_cases(path, marker), "commit", is_repeat)) == count
+def test_each_case_has_its_turns(path, marker, is_repeat, turns):
+    assert count_turns(list_cases(path, marker), is_repeat) == {turns}
 
 
-def test_the_slow_tests_of_a_file_take_turns_unless_they_read_an_earlier_release():
-    slow = [Case(f"tests/unit/test_joins.py::test_{number}", "slow") for number in range(12)]
-    stored = Case("tests/unit/test_joins.py::test_the_state_of_an_earlier_release", "slow")
-    quick = Case("tests/unit/test_joins.py::test_a_pair", "")
-    sample = draw_sample([*slow, stored, quick], "commit", is_repeat=False)
-    assert len(sample.intersection(slow)) == 2
-    assert sample.issuperset([stored, quick])
+def test_a_file_with_processes_runs_whole():
+    cases = list_cases("integration/test_rpc.py", "")
+    assert sorted(len(draw_sample(cases, str(turn), is_repeat=False)) for turn in range(3)) == [0, 0, 18]
 
 
-def test_a_commit_repeats_its_sample_and_others_run_the_rest():
-    cases = list_cases("simulation/test_streams.py", "")
-    samples = [draw_sample(cases, str(commit), is_repeat=False) for commit in range(40)]
-    assert samples[0] == draw_sample(cases, "0", is_repeat=False)
-    assert set().union(*samples) == set(cases)
+def test_seeds_that_failed_once_and_guards_run_in_every_turn():
+    assert count_turns([Case(f"{start}[0]", "slow") for start in always.SEEDS + always.GUARDS]) == {6}
+
+
+@pytest.mark.parametrize(
+    ("path", "changed", "turns"),
+    [
+        ("integration/test_rpc.py", "tests/integration/test_rpc.py", 6),
+        ("integration/test_kafka_sink.py", "rainband/connectors/kafka/source/spout.py", 6),
+        ("integration/connectors/test_mariadb_changes.py", "rainband/connectors/mysql/__init__.py", 6),
+        ("unit/connectors/files/test_following.py", "rainband/connectors/files/sink/folders.py", 6),
+        ("integration/test_kafka_sink.py", "rainband/connectors/redis/source.py", 2),
+    ],
+)
+def test_a_change_since_the_release_brings_its_tests_into_every_turn(path, changed, turns):
+    assert count_turns(list_cases(path, "slow"), changed=frozenset([changed])) == {turns}
+
+
+@pytest.mark.parametrize("start", always.SEEDS + always.GUARDS + always.CORE)
+def test_what_always_runs_exists(start):
+    path, _, name = start.partition("::")
+    assert f"def {name}" in (always.ROOT / path).read_text()
 
 
 @pytest.mark.parametrize(

@@ -8,6 +8,8 @@ from contextlib import suppress
 import psutil
 import pytest
 
+from kit.always import CORE_CPU_S, is_core
+
 QUICK_CPU_S = 0.25
 TESTS_SHOWN = 10
 FILES_SHOWN = 20
@@ -67,18 +69,21 @@ def pytest_runtest_teardown(item):
         return (yield)
     finally:
         lap_s = METER.lap_s(starts_servers=not item.nodeid.startswith(IN_PROCESS))
-        item.user_properties.append(("cpu_with_fixtures_s", lap_s))
+        item.user_properties += [("cpu_with_fixtures_s", lap_s), ("core_cpu_s", lap_s if is_core(item) else 0.0)]
 
 
 def list_costly_files(terminal):
-    costs = Counter()
+    costs, core_s = Counter(), 0.0
     for reports in terminal.stats.values():
         for report in reports:
             if getattr(report, "when", "") == "teardown":
                 costs[report.fspath] += dict(report.user_properties).get("cpu_with_fixtures_s", 0.0)
+                core_s += dict(report.user_properties).get("core_cpu_s", 0.0)
     terminal.section(f"the costliest files, of {costs.total():.0f} s of CPU")
     for path, seconds in costs.most_common(FILES_SHOWN):
         terminal.line(f"{seconds:6.1f} s  {path}")
+    if core_s:
+        terminal.line(f"the core took {core_s:.0f} s here; keep it near {CORE_CPU_S} s over all stages")
 
 
 def list_unmarked_slow_tests(terminal):

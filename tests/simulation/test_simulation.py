@@ -16,6 +16,7 @@ import pytest
 
 import rainband.build
 from kit.placed import LONG
+from kit.sampling import read_turn
 from simulation.campaign import run_checked, run_known, run_seed
 from simulation.corpus import CORPUS, read_corpus
 from simulation.dense import run_dense, run_on_disk
@@ -26,6 +27,7 @@ from simulation.shrink import ddmin
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 SEEDS = 200 if LONG else 20
+NEW_SEEDS = 4
 FAILED_DENSE = (142, 953, 1063)
 QUICK_BUGS = (
     "edge_ids_are_zero", "slots_are_given_twice", "timeouts_come_early", "writes_are_not_synced",
@@ -41,9 +43,24 @@ def test_fixed_seeds_break_no_law(first: int) -> None:
     assert not bad, "\n".join(report(outcome, shrink=True) for outcome in bad[:3])
 
 
+def test_new_seeds_of_this_turn_break_no_law() -> None:
+    first = 2_000_000 + NEW_SEEDS * read_turn()
+    seeds = range(first, first + NEW_SEEDS)
+    with Pool(os.cpu_count()) as pool:
+        bad = [outcome for outcome, _ in pool.map(run_checked, seeds, 1) if outcome.violation]
+        bad_checkpoints = [outcome for outcome in pool.map(run_dense, seeds, 1) if outcome.violation]
+    assert not bad, "\n".join(report(outcome, shrink=True) for outcome in bad[:3])
+    assert bad_checkpoints == []
+
+
+@pytest.mark.parametrize("seed", FAILED_DENSE)
+def test_checkpoints_and_restores_are_consistent_for_seeds_that_failed_once(seed: int) -> None:
+    assert not run_dense(seed).violation
+
+
 def test_checkpoints_and_restores_are_consistent() -> None:
     with Pool(os.cpu_count()) as pool:
-        outcomes = pool.map(run_dense, [*range(1, 41), *FAILED_DENSE], 1)
+        outcomes = pool.map(run_dense, range(1, 44), 1)
     assert [outcome for outcome in outcomes if outcome.violation] == []
     assert sum(outcome.checkpoints for outcome in outcomes) > 600
     assert sum(outcome.restores for outcome in outcomes) > 30
