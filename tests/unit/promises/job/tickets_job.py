@@ -117,11 +117,11 @@ def listen():
         time.sleep(1)
 
 
-def sales(hall_tasks="2", **declared):
+def sales(hall_tasks="2"):
     builder = StreamBuilder("sales")
     rows = builder.source(Offsets(), name="desks", parallelism=2)
     rows = rows.merge(builder.source(Halls(), name="halls", parallelism=int(hall_tasks)))
-    rows.merge(builder.source(listen, name="phone", **declared)).key_by("part").count(name="count")
+    rows.merge(builder.source(listen, name="phone", live=True)).key_by("part").count(name="count")
     return builder.create_topology()
 
 
