@@ -23,6 +23,7 @@ def upgrade_plan(plan: dict[str, Any]) -> dict[str, Any]:
             "confirms": _guess_confirms(component, config),  # since 0.13.0
             "needs_prompt_acks": _system_of(component) in PUSHING_SYSTEMS,  # since 0.15.0
             "division": "undeclared",  # since 0.17.0
+            "function": "unasked" if _is_function(component) else "",  # since 0.20.0
         }
         component.update({name: value for name, value in derived.items() if component.get(name) is None})
     return plan
@@ -36,6 +37,12 @@ def _guess_confirms(component: dict[str, Any], config: dict[str, Any]) -> str:
     ack_mode = component.get("config", {}).get("topology.spout.ack") or config.get("topology.spout.ack")
     has_chosen_acks = ack_mode is not None and not component.get("seeks")
     return "acks" if has_chosen_acks or _system_of(component) in QUEUE_SYSTEMS else ""
+
+
+def _is_function(component: dict[str, Any]) -> bool:
+    """Only a spout over a collection says what it reads."""
+    module, _, name = component.get("type_name", "").partition(":")
+    return module.startswith("rainband.") and name in ("IterableSpout", "ElementSpout") and not component.get("reads")
 
 
 def _system_of(component: dict[str, Any]) -> object:

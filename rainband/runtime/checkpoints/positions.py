@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Any
 
 from rainband.core.config.settings import Config
+from rainband.errors import UsageError
 from rainband.messaging.codec.positions import parts_of
 from rainband.messaging.codec.values import decode_rows
 from rainband.topology.plan import Plan
@@ -38,3 +40,10 @@ def later(one: Any, other: Any) -> Any:
         return max(one, other)
     except TypeError:  # they have no order
         return other
+
+
+def select_entries(position: dict[Any, Any], partitions: Any) -> dict[Any, Any]:
+    """Return the entries of the `partitions` that a spout's `own_partitions` has returned."""
+    if isinstance(partitions, str | bytes) or not isinstance(partitions, Iterable):
+        raise UsageError(f"own_partitions() returned {partitions!r:.80}", "Return a list of keys of its position()")
+    return {name: position[name] for name in partitions if name in position}

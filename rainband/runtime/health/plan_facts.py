@@ -66,6 +66,7 @@ class Terms:
     replays_failed_rows: bool = False  # every spout does, without the user's code
     bolts_at_risk: frozenset[str] = frozenset()  # the rows that wait in them are lost if this local run ends
     divide: Callable[[int], DivisionTerms] = lambda count: DivisionTerms()
+    repeating_functions: Mapping[str, str] = field(default_factory=dict)  # of 0.19.0, and the bolts that count twice
 
     def of(self, component: str) -> ComponentTerms:
         return self.components.get(component) or ComponentTerms()

@@ -78,7 +78,10 @@ def live_table(components: Mapping[str, ComponentStatistics], name: str) -> str:
 
 
 def catch_up_advice(spout: str) -> str:
-    return f"If `{spout}` is a live feed, set its idle_s below the time between its rows, or its gauge `lag` to 0."
+    return (
+        f"If `{spout}` is a live feed, set its idle_s below the time between its rows, or its gauge `lag` to 0. "
+        "For a function, pass live=True instead."
+    )
 
 
 def is_on_waiting_cycle(components: Mapping[str, ComponentStatistics], origin: str) -> bool:

@@ -42,7 +42,7 @@ from rainband.runtime.health.incidents import FAILURES, explain_errors
 from rainband.runtime.health.memory import of_memory, of_memory_kills
 from rainband.runtime.health.next_step import find_failed_windows
 from rainband.runtime.health.plan_facts import USUAL_TERMS, Terms
-from rainband.runtime.health.releases import find_mixed_releases
+from rainband.runtime.health.releases import find_mixed_releases, find_unasked_functions
 from rainband.runtime.health.served_functions import find_failing_functions
 from rainband.runtime.health.trends import MANY_ROWS, STUCK_S, Lately, Trend
 
@@ -99,7 +99,7 @@ def with_health(
     findings = findings or ([] if now.drained else list(proofs.of_backlog(now, lately)))
     findings += unsaved
     waits = [*find_waits_for_histories(now), *find_waits_for_quiet_sources(now), *find_waits_for_tables(now, findings)]
-    notes = [*find_mixed_releases(now), *waits, *notes]
+    notes = [*find_mixed_releases(now), *find_unasked_functions(terms), *waits, *notes]
     is_healthy = not findings
     findings = list(explain_errors([*sorted(findings, key=rank), *sorted(tolerated, key=rank)], now, lately, terms))
     findings.sort(key=lambda finding: finding.verdict is Verdict.HEALTHY)

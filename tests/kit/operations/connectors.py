@@ -146,6 +146,9 @@ class OwnPartitions(ReliableSpout):
     def open(self, context):
         self.offsets = dict.fromkeys(PARTITIONS[context.task_index :: len(context.tasks())], 0)
 
+    def own_partitions(self):
+        return list(self.offsets)
+
     def position(self):
         return dict(self.offsets) or None
 

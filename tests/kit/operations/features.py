@@ -360,7 +360,9 @@ HISTORIES = {
     "deleted_archive": continued(lambda job: job.files("retired")),
     "table": continued(lambda job: job.orders()),
     "grouped_table": continued(lambda job: job.orders("SELECT k, count(*) AS n FROM orders GROUP BY k", ("k", "n"))),
-    "function": continued(lambda job: job.source(IterableSpout(partial(read_archive, job.folder), outputs=FIELDS))),
+    "function": continued(
+        lambda job: job.source(IterableSpout(partial(read_archive, job.folder), outputs=FIELDS, finite=True))
+    ),
     "unfinished": continued(lambda job: job.topic("backlog")),
 }
 SEEDS = {"seeded": updating(seed_with_totals)}

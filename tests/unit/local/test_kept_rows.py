@@ -117,7 +117,7 @@ class NoteWithState(StatefulBolt):
 @pytest.mark.parametrize("bolt", [Note(), NoteWithState()], ids=["stateless", "stateful"])
 @pytest.mark.parametrize(
     "spout",
-    [IterableSpout(take_all, outputs=["n"]), IterableSpout(take_all_async, outputs=["n"]), Mailed()],
+    [*[IterableSpout(take, outputs=["n"], live=True) for take in (take_all, take_all_async)], Mailed()],
     ids=["iterator", "async", "mailbox"],
 )
 def test_a_deploy_finishes_the_rows_that_were_read_ahead(spout, bolt):
