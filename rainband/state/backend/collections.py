@@ -351,10 +351,10 @@ class MapTable(Table):
     def expire_row(self, row: Row) -> None:
         times = self.times.get(row.key, {})
         for name, time in list(times.items()):
-            if time == FOREVER:
+            if time == FOREVER and self.now != -FOREVER:
                 self.rows.will_change(row)
                 self.set_time(row.key, times, name, self.now)
-            elif self.expiry_clock - time >= 2.0 * self.ttl_s:
+            elif self.may_delete(time):
                 self.expired((row.key, name))
 
     def store(self, key: object, view: MapView) -> None:

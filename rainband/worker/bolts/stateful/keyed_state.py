@@ -8,9 +8,9 @@ from typing import Any
 from rainband.runtime.checkpoints.snapshot import Snapshot
 from rainband.state.backend.reading import find_window, state_of, state_of_row
 from rainband.state.backend.tables import SavedPart, Table
-from rainband.state.backend.timers import Timers
+from rainband.state.backend.timers import MarkedTimers, Timers
 from rainband.state.backend.waits import HOLDS, Waits
-from rainband.state.keys import TIMERS
+from rainband.state.keys import LASTING_TIMERS, TIMERS
 from rainband.state.operator import Operator
 from rainband.state.rows import ABSENT, Rows
 from rainband.state.scope import Scope
@@ -39,6 +39,8 @@ class KeyedState:
         self.parts: dict[str, SavedPart] = {}
         self.parts.update(tables)
         self.parts[TIMERS] = timers
+        if isinstance(timers, MarkedTimers):
+            self.parts[LASTING_TIMERS] = timers.lasting
         if waits.may_hold:
             self.parts[HOLDS] = waits.holds
         self.parts.update({other.part: other for other in waits.timers})

@@ -10,7 +10,7 @@ from typing import Any, Final
 from rainband.acker.tree import Tree
 from rainband.errors import Refused, RetryLater
 from rainband.errors.kinds import kind_of
-from rainband.state.backend.timers import OtherTimers
+from rainband.state.backend.timers import MarkedTimers, OtherTimers
 from rainband.state.rows import ABSENT
 from rainband.worker.bolts.stateful.transaction import Transaction
 from rainband.worker.bolts.timers.event_time import EventTime, FiredTimer
@@ -18,14 +18,17 @@ from rainband.worker.failures.early_retries import SERVICE_ERRORS, EarlyRetries
 from rainband.worker.failures.retries import FailedWork
 from rainband.worker.letters.letter import Letter
 from rainband.worker.tasks.other_timers import GivenUp
-from rainband.worker.watermarks.progress import BEGINNING, END
+from rainband.worker.watermarks.progress import BEGINNING
 
 ON_TIMER: Final = "on_timer"
 EARLY_FROM_DISK: Final = 5000  # per interval, because all records at once would not fit into memory
 
 
 class TimerCalls:
-    """`ends_with_input`: timers that on_timer sets after the last input do not fire, or a series would never end."""
+    """`ends_with_input`: timers that on_timer sets after the last input do not fire, or a series would never end.
+
+    In a bolt that calls change, that applies only to a series that a row has started.
+    """
 
     def __init__(self, time: EventTime, transaction: Transaction, ends_with_input: bool) -> None:
         self.task = time.task
@@ -57,6 +60,8 @@ class TimerCalls:
             return False
         self.call.begin(timer.key, timer.time)
         self.call.due_at = timer.due_at
+        if self.time.follows_calls and timer.timers is not self.time.timers:
+            self.call.dated_from = self.time.expiry.hidden_until  # or a served call might find its changes expired
         # Remove it before the call, which may set a timer with the same name again.
         timer.timers.cancel(timer.name)
         return True
@@ -94,13 +99,19 @@ class TimerCalls:
         """As `Transaction.end`."""
         time = self.time
         self.task.stats.other_work += 1
-        if error is None and self.ends_with_input and time.input_watermark == END and timer.timers is time.timers:
+        timers = time.timers
+        is_event_timer = timer.timers is timers
+        if isinstance(timers, MarkedTimers) and (not is_event_timer or timers.is_lasting(timer.key, timer.name)):
+            timers.mark_written()
+        elif error is None and self.ends_with_input and is_event_timer and time.is_past_input:
             # Timers must not repeat for millennia for a tuple from the future.
             if timer.at >= time.last_input and (not time.ordered or time.ordered[0][0] > self.call.future_from):
-                time.timers.only_cancel()
+                timers.only_cancel()
         if timer.due_at == timer.at and any(timer.timers.written.values()):  # a series that may have to catch up
             timer.keep_due_time()
-        return self.transaction.end(error)
+        error = self.transaction.end(error)
+        self.call.dated_from = BEGINNING
+        return error
 
     def finish(self, tree: Tree) -> None:
         self.transaction.emitter.send(tree)
@@ -171,6 +182,8 @@ class TimerCalls:
         holds.discard((timer.key, timer.name))
         if isinstance(timers, OtherTimers):
             timers.unfinished.discard((timer.key, timer.name))
+        elif isinstance(timers, MarkedTimers):
+            timers.lasting.discard((timer.key, timer.name))
         key = timer.key if isinstance(timer.key, tuple) and not self.call.bare else (timer.key,)
         letter = Letter(self.call.component, "", (), key, reason, retries, timer.time, timer=(timer.key, timer.name))
         if isinstance(timers, OtherTimers) and not (state.operator and state.operator._gives_up_real_timers):
