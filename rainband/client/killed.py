@@ -31,6 +31,14 @@ def find_only_copy(control: Control, name: str) -> KeptVersion | None:
     return killed.earlier[-1] if killed is not None and killed.only_copy_of else None
 
 
+def find_abandoned(control: Control, plan: Plan, savepoint: Checkpoint | None) -> KeptVersion | None:
+    """Return the killed version whose state a submit leaves behind, if the new `plan` is one that calls change."""
+    killed = find_killed(control, plan.name) if plan.is_changed_by_calls else None
+    if killed is None or (killed.only_copy_of and savepoint is None):  # then the submit continues, or is refused
+        return None
+    return killed.earlier[-1]
+
+
 def describe_kept_state(control: Control, name: str) -> str:
     """Say that a submit does not use the state that a kill has kept, and how to get it back. '' if there is none."""
     killed = find_killed(control, name)

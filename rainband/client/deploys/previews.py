@@ -13,7 +13,7 @@ from rainband.client.deploys.review import Review, review_deploy
 from rainband.client.deploys.rewind_checks import check_can_go_back
 from rainband.client.deploys.rollback_renames import with_reversed_renames
 from rainband.client.deploys.steps import await_load, rollback_target
-from rainband.client.killed import describe_kept_state, find_killed, find_only_copy, outline_state
+from rainband.client.killed import describe_kept_state, find_abandoned, find_killed, find_only_copy, outline_state
 from rainband.client.running import Running, sleep
 from rainband.client.savepoints import POLL_MAX_S, Adjustments
 from rainband.errors import Refused, TopologyNotFound
@@ -86,7 +86,8 @@ def review_submit(
             running = Plan.decode(kept.plan)
         saved = expected_savepoint(control, topology.name)
     topology = fitting_form(topology, lambda: saved, adjustments)
-    review = review_deploy(running, topology.plan, saved, adjustments, statistics=statistics)
+    killed = None if running else find_abandoned(control, topology.plan, saved)
+    review = review_deploy(running, topology.plan, saved, adjustments, statistics=statistics, killed=killed)
     if running is None and saved is None and (notice := describe_kept_state(control, topology.name)):
         review.notices.append(notice)
     return review, topology

@@ -42,7 +42,7 @@ from rainband.runtime.compatibility.mapping import (
 )
 from rainband.runtime.compatibility.new_columns import QUERY, NewColumns, notice_of
 from rainband.runtime.compatibility.result_times import find_changed_result_times
-from rainband.runtime.compatibility.rewinds import warn_of_calls_after, warn_of_lost_calls
+from rainband.runtime.compatibility.rewinds import warn_of_calls_after, warn_of_dropped_calls, warn_of_lost_calls
 from rainband.runtime.compatibility.source_changes import (
     describe_start,
     extras_warnings,
@@ -99,15 +99,19 @@ def review_deploy(
     rollback_to: KeptVersion | None = None,
     with_state: bool = False,
     statistics: Statistics | None = None,
+    killed: KeptVersion | None = None,
 ) -> Review:
     """Compare `new` with the `running` plan or, without one, with the plan of the `savepoint` that it starts from.
 
     A wrong name in `adjustments` leaves the review without outcomes, because only the deploy itself may refuse.
+    `killed` is the version that had this name, unless the new one continues from it.
     """
     review = Review()
     with suppress(Refused):
         review += outcomes(savepoint, new, adjustments)
     review.labels = new.labels
+    if running is None:
+        review.warnings += warn_of_calls_after(savepoint, killed)
     old = running or (Plan.decode(savepoint.plan) if savepoint else None)
     if old is None:
         return review
@@ -124,8 +128,6 @@ def review_deploy(
         review.repeats = repeated(new, since)
         review.warnings += warn_of_lost_calls(old, since)
         return review
-    if running is None and savepoint is not None:
-        review.warnings += warn_of_calls_after(savepoint)
     if running and savepoint and statistics:
         review.warnings += predict_repeats(savepoint, running, statistics)
     if adjustments.from_last_checkpoint and old.has_state:
@@ -158,6 +160,7 @@ def describe_waived_doubts(old: Plan, new: Plan, adjustments: Adjustments) -> It
 
 def add_changes_of_state(review: Review, mapping: StateMapping, statistics: Statistics | None) -> None:
     """Add the warnings, notices, refusals and effect for the state that the new version takes over."""
+    review.warnings += warn_of_dropped_calls(mapping)
     review.warnings += [warning for _, warning in find_changed_result_times(mapping)]
     review.warnings += [warning for _, warning in find_doubts(mapping)]
     if mapping.old.has_state and statistics:

@@ -22,11 +22,11 @@ from msgspec.structs import replace
 from rainband.client.blobs import Control, expect, is_uploaded
 from rainband.client.deploys.dropped_rows import count_running_drops, count_saved_drops
 from rainband.client.deploys.kept_settings import with_kept_settings, with_settings_of, with_state_changes_of
-from rainband.client.deploys.review import moment
+from rainband.client.deploys.review import map_state, moment
 from rainband.client.deploys.rollback_renames import with_reversed_renames
 from rainband.client.deploys.unacked_rows import describe_repeats
 from rainband.client.ending_progress import pause_with_progress
-from rainband.client.killed import fetch_state, find_killed
+from rainband.client.killed import fetch_state, find_abandoned, find_killed
 from rainband.client.savepoints import POLL_MAX_S, Adjustments, poll_intervals, take_over_state
 from rainband.errors import (
     ClusterUnavailable,
@@ -43,7 +43,7 @@ from rainband.records.requests import Done, GetStatistics, GetTopology, Submit, 
 from rainband.records.spares import AbandonDeploy, StartSpares
 from rainband.records.statistics import Statistics, TopologySummary
 from rainband.runtime.compatibility.mapping import savepoint_of_positions
-from rainband.runtime.compatibility.rewinds import warn_of_calls_after, warn_of_lost_calls
+from rainband.runtime.compatibility.rewinds import warn_of_calls_after, warn_of_dropped_calls, warn_of_lost_calls
 from rainband.runtime.compatibility.source_changes import extras_warnings
 from rainband.topology.plan import Plan
 from rainband.topology.rules.ending_messages import describe_dropped
@@ -71,12 +71,18 @@ def deploy(control: Control, request: Submit, adjustments: Adjustments, pause: C
         if killed is not None and (request.rollback_to or killed.only_copy_of):
             return _resume(control, request, killed, adjustments, pause)
         _log_warnings(control, request)
+        if adjustments.drop_state:
+            with contextlib.suppress(TopologyNotFound, TopologyUnreadable):
+                running = expect(control.call(GetTopology(request.name)), TopologySummary)
+                _log_dropped_calls(running.plan, request, adjustments)
         request = with_kept_settings(control, request)
     elif request.start_from is not None and request.start_from.plan:
-        for warning in warn_of_calls_after(request.start_from):
-            log.warning(warning)
+        _log_dropped_calls(request.start_from.plan, request, adjustments)
         request = with_state_changes_of(Plan.decode(request.start_from.plan), request)
     plan = Plan.decode(request.plan)
+    savepoint = request.start_from if request.start_from is not None and request.start_from.plan else None
+    for warning in warn_of_calls_after(savepoint, find_abandoned(control, plan, savepoint)):
+        log.warning(warning)
     wait = partial(pause, POLL_MAX_S)
     if not request.replace:
         if plan.config.get("topology.requirements"):
@@ -126,6 +132,8 @@ def _resume(
     source = rollback_target(control, request.name, request.rollback_to, True) if request.with_state else last
     if request.with_state:
         _log_lost_calls(last.plan, source)
+    else:
+        _log_dropped_calls(last.plan, request, adjustments)
     wait = partial(pause, POLL_MAX_S)
     savepoint = fetch_state(control, request.name, source, wait)
     dropped, renamed = adjustments.checked()
@@ -164,6 +172,13 @@ def _log_lost_calls(plan: bytes, target: KeptVersion) -> None:
     """Warn if served functions of `plan` may have changed the state since `target` ended."""
     for warning in warn_of_lost_calls(Plan.decode(plan), moment(target.version.ended_at or 0.0)):
         log.warning(warning)
+
+
+def _log_dropped_calls(plan: bytes, request: Submit, adjustments: Adjustments) -> None:
+    """Warn if the deploy drops state that served functions of `plan` may have changed."""
+    if adjustments.drop_state and (mapping := map_state(Plan.decode(plan), Plan.decode(request.plan), adjustments)):
+        for warning in warn_of_dropped_calls(mapping):
+            log.warning(warning)
 
 
 def await_load(control: Control, request: CheckLoad | StartSpares, wait: Callable[[], None]) -> LoadChecked:

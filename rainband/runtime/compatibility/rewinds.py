@@ -11,8 +11,12 @@ from __future__ import annotations
 
 from rainband.errors.passwords import without_passwords
 from rainband.records.checkpoints import EVERYTHING, Checkpoint
+from rainband.records.deploys import KeptVersion
 from rainband.runtime.compatibility.mapping import StateMapping
+from rainband.state.keys import ANSWERS
 from rainband.topology.plan import ComponentPlan, Plan
+
+ALL_CHANGES = "all changes that calls have made"
 
 
 def incomplete_steps(start: Checkpoint | None, plan: Plan) -> tuple[str, ...]:
@@ -65,16 +69,48 @@ def why_suspect(sink: ComponentPlan) -> str:
 
 def warn_of_lost_calls(plan: Plan, since: str) -> list[str]:
     """Return a warning for each bolt whose functions have changed its state, because no source repeats those calls."""
-    return [
-        f"{plan.labels.get(bolt.id, bolt.id)} loses any changes that calls have made since {since}, although they were "
-        "answered. A caller that repeats one of them gets a new answer"
-        for bolt in plan.components.values()
-        if bolt.is_changed_by_calls
-    ]
+    bolts = [bolt for bolt in plan.components.values() if bolt.is_changed_by_calls]
+    return [_describe_lost_calls(plan, bolt, f"any changes that calls have made since {since}") for bolt in bolts]
 
 
-def warn_of_calls_after(savepoint: Checkpoint) -> list[str]:
-    """Return the warnings for a start from a savepoint. No call can have followed the one that ended its topology."""
+def warn_of_deleted_calls(plan: Plan) -> list[str]:
+    """The same for a topology that loses all its state."""
+    bolts = [bolt for bolt in plan.components.values() if bolt.is_changed_by_calls]
+    return [_describe_lost_calls(plan, bolt, ALL_CHANGES) for bolt in bolts]
+
+
+def warn_of_dropped_calls(mapping: StateMapping) -> list[str]:
+    """Return a warning for each bolt that calls have changed, and whose state a deploy drops, wholly or in part."""
+    old, warnings = mapping.old, []
+    for bolt in old.components.values():
+        dropped = {state for name, state in mapping.dropped if name == bolt.id}
+        if not (bolt.is_changed_by_calls and dropped):
+            continue
+        successor = mapping.new.components.get(mapping.component(bolt.id))
+        if "" in dropped:
+            warnings.append(_describe_lost_calls(old, bolt, ALL_CHANGES))
+        elif states := sorted(state for state in dropped if not state.startswith(ANSWERS)):
+            warnings.append(_describe_lost_calls(old, bolt, f"{ALL_CHANGES} to {', '.join(states)}", repeats=False))
+        elif successor is not None and not dropped.isdisjoint(successor.states):  # the function is still served
+            label = old.labels.get(bolt.id, bolt.id)
+            warnings.append(f"{label} loses the answers of calls, so a caller that repeats one makes its change twice")
+    return warnings
+
+
+def _describe_lost_calls(plan: Plan, bolt: ComponentPlan, changes: str, repeats: bool = True) -> str:
+    loss = f"{plan.labels.get(bolt.id, bolt.id)} loses {changes}, although they were answered"
+    return f"{loss}. A caller that repeats one of them gets a new answer" if repeats else loss
+
+
+def warn_of_calls_after(savepoint: Checkpoint | None, killed: KeptVersion | None) -> list[str]:
+    """Return the warnings for a submit from a savepoint or from nothing, whose name a `killed` version may have had.
+
+    No call can have followed the savepoint that ended a topology, unless another one has run since.
+    """
+    if savepoint is None:
+        return [] if killed is None else warn_of_deleted_calls(Plan.decode(killed.plan))
+    if killed is not None and killed.version.started_at > savepoint.at:
+        return warn_of_lost_calls(Plan.decode(killed.plan), "the savepoint")
     return [] if savepoint.is_final else warn_of_lost_calls(Plan.decode(savepoint.plan), "the savepoint")
 
 
