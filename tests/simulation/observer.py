@@ -136,6 +136,9 @@ class Observer:
 
     # Instruments
 
+    def sees_plain_rows(self) -> bool:
+        return True
+
     def wrap_emit(self, component: str, task: int, emit: Callable[..., Any]) -> Callable[..., Any]:
         name = emit.__name__
         if name == "emit_direct":

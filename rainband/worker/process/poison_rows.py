@@ -79,6 +79,9 @@ class ExecutingRows:
             self.memory = mmap.mmap(file.fileno(), 0)
         self.free = list(range(ALONE + SIZE, SIZE * CALLS, SIZE))
 
+    def sees_plain_rows(self) -> bool:
+        return False
+
     def wrap_emit(self, component: str, task: int, emit: Callable[..., Any]) -> Callable[..., Any]:
         return emit
 

@@ -52,6 +52,9 @@ class TupleLog:
     def shown(self, fields: Sequence[str], values: Sequence[Any], stream: str) -> Sequence[Any]:
         return tuple(self.mask.row(fields, values, stream, []).values()) if self.mask.names else values
 
+    def sees_plain_rows(self) -> bool:
+        return True
+
     def wrap_emit(self, component: str, task: int, emit: Callable[..., Any]) -> Callable[..., Any]:
         """Wrap `emit`, `emit_many` or `emit_direct` so that it logs each row."""
         inner = emit if self.beyond is None else self.beyond.wrap_emit(component, task, emit)

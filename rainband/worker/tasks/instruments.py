@@ -11,6 +11,9 @@ from rainband.worker.flow.emitters import Emitter
 class Instruments(Protocol):
     """What a test kit can observe of a task. It wraps the callables before they are bound."""
 
+    def sees_plain_rows(self) -> bool:
+        """Whether the wrappers of `emit` must also get the rows that need no check."""
+
     def wrap_emit(self, component: str, task: int, emit: Callable[..., Any]) -> Callable[..., Any]: ...
 
     def wrap_execute(self, component: str, task: int, execute: Callable[..., Any]) -> Callable[..., Any]: ...
