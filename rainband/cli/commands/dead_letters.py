@@ -140,6 +140,9 @@ def advise_on_stored(now: Statistics, components: Collection[str]) -> list[str]:
         return [FOR_BAD_RECORDS]
     if repair is None or (repair.components and components and not is_blamed):
         return []
+    known = [now.components[name] for name in components if name in now.components]
+    if known and len(known) == len(components) and not any(component.replays_late_for for component in known):
+        return []
     return [labelled(choose_next_step(now, is_replaced=True).advice, now)]
 
 
@@ -174,7 +177,8 @@ def replay_letters(running: Running, component: str | None, yes: bool, as_json: 
     """Replay, and ask first if old rows could be late, be repeated or replace newer ones. Returns the exit code."""
     statistics = running.statistics()
     repair = statistics.window_repair
-    chosen = [part for name, part in statistics.components.items() if component in (None, name)]
+    storing = [part for part in statistics.components.values() if part.stored_dead_letters != 0]
+    chosen = [part for part in storing if component in (None, part.component)]
     warnings = []
     if reached := list_other_bolts(statistics, component):
         names = ", ".join(map(repr, reached))

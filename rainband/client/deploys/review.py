@@ -267,9 +267,9 @@ def repeated(plan: Plan, since: str) -> list[str]:
         if component.sink_key is not None:
             key = ", ".join(component.sink_key)
             effect = f"they replace the rows with the same {key}" if key else "they are added to what it has written"
-            lines.append(f"sink {name} will repeat the results since {since}: {effect}")
+            lines.append(f"sink {name} will repeat any results since {since}: {effect}")
         elif component.stateful and not (component.states or component.waits or component.has_records):
-            lines.append(f"{name} will repeat the results since {since}")  # earlier releases did not mark sinks
+            lines.append(f"{name} will repeat any results since {since}")  # earlier releases did not mark sinks
     return lines
 
 

@@ -148,12 +148,13 @@ class LetterClient:
         if risks and not force:
             raise NeedsConsent("; ".join(risks), "To replay them anyway, pass --yes, or force=True")
         question = ReplayLetters("", secrets.token_hex(16), self.component, out_of_order)
+        before = self.statistics()
         deadline = inf
         while True:
             latest, statistics = self._ask_to_replay(question)
             is_alive = tally.add(latest)
             if latest.is_last:
-                return tally.sum_up(latest, statistics)
+                return tally.sum_up(latest, before, statistics)
             if is_alive:
                 deadline = now() + self._patience_s
             elif now() > deadline:

@@ -66,7 +66,7 @@ class ReplayTally:
         self._waiting = latest.waiting
         return has_advanced or not latest.is_settled
 
-    def sum_up(self, last: ReplayRound, statistics: Statistics) -> Replayed:
+    def sum_up(self, last: ReplayRound, before: Statistics, after: Statistics) -> Replayed:
         """Return the result of the replay, once its `last` round has been added."""
         results = [progress.done for progress in last.progress.values()]
         reasons = tuple(dict.fromkeys([reason for result in results for reason in result.reasons]))
@@ -79,14 +79,15 @@ class ReplayTally:
         if self._overflowed:
             left += self._overflowed
             reasons += (f"{self._overflowed:,} are in overflow files, which can be exported but not replayed",)
-        return Replayed(replayed, left, reasons, late, advise_on_windows(statistics, self._kept, late))
+        return Replayed(replayed, left, reasons, late, advise_on_windows(before, after, self._kept, late))
 
 
-def advise_on_windows(statistics: Statistics, components: Iterable[str], late: int) -> str:
+def advise_on_windows(before: Statistics, after: Statistics, components: Iterable[str], late: int) -> str:
     """Return the advice after a replay to these components, which left `late` rows. It is '' if none can be late."""
-    targets = [statistics.components[name] for name in components if name in statistics.components]
+    targets = [before.components[name] for name in components if name in before.components]
     is_late_below = any(set(target.replays_late_for) - {target.component} for target in targets)
-    return statistics.window_repair.advice if statistics.window_repair and (late or is_late_below) else ""
+    repair = after.window_repair or before.window_repair
+    return repair.advice if repair and (late or is_late_below) else ""
 
 
 def keyed_sinks_below(plan: Plan, components: Iterable[str]) -> list[str]:

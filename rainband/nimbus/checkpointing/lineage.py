@@ -11,7 +11,7 @@ gets no checkpoints and no scheduled savepoints. Its activation starts a new gen
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 import msgspec
 from msgspec.structs import replace
@@ -23,7 +23,13 @@ from rainband.records.health import Finding
 from rainband.records.lineage import Lineage, lineage_id, lineage_or_implied
 from rainband.records.requests import Restore, Submit
 from rainband.runtime.compatibility.mapping import StateMapping
-from rainband.runtime.compatibility.rewinds import how_to_mend, incomplete_steps, suspect_sinks, why_suspect
+from rainband.runtime.compatibility.rewinds import (
+    find_idle_sinks,
+    how_to_mend,
+    incomplete_steps,
+    suspect_sinks,
+    why_suspect,
+)
 from rainband.runtime.health.checks import degraded
 from rainband.runtime.health.diagnosis import sentence
 from rainband.topology.plan import Plan
@@ -63,10 +69,11 @@ def started(
     cluster_id: str,
     is_fresh: bool,
     resumed: Lineage | None = None,
+    later: Sequence[Checkpoint | None] = (),
 ) -> TopologyRow:
     """`row` with its lineage. `old` is the topology that it replaces. For `is_fresh`, see `UsedSavepoints`.
 
-    `resumed` is the lineage of the killed topology that it continues.
+    `resumed` is the lineage of the killed topology that it continues. For `later`, see `find_idle_sinks`.
     """
     new_id, start = lineage_id(cluster_id, row.topology_id, row.token), row.start
     if old is not None:
@@ -96,7 +103,7 @@ def started(
         suspect = {mapping.component(sink) or sink for sink in lineage.suspect}
         if goes_back and not is_fresh:
             has_other_code = request.with_state or mapping.old.bundle != plan.bundle
-            suspect |= suspect_sinks(start, plan, has_other_code)
+            suspect |= suspect_sinks(start, plan, has_other_code) - find_idle_sinks(start, later)
     lineage = replace(
         next_run(lineage, row.submitted_at),
         incomplete=incomplete_steps(start, plan),

@@ -4,10 +4,13 @@ A table that the topology owns is rewritten if SQL steps hold every row of it. U
 the sink empties it, and each start of those steps asks them for all their rows. From then on, the requests or the rows
 are part of the checkpoints. So a crash at any moment leaves nothing half done.
 
-Any other table is left alone, and is *suspect* unless a replay of the sources makes it right.
+Any other table is left alone, and is *suspect* unless a replay of the sources makes it right, or its sink has written
+nothing since that state.
 """
 
 from __future__ import annotations
+
+from collections.abc import Sequence
 
 from rainband.errors.passwords import without_passwords
 from rainband.records.checkpoints import EVERYTHING, Checkpoint
@@ -53,6 +56,29 @@ def suspect_sinks(start: Checkpoint | None, plan: Plan, has_other_code: bool) ->
         if sink.id not in rewritten and not catches_up and (table is None or table.name):
             found.add(sink.id)
     return found
+
+
+def find_idle_sinks(start: Checkpoint, later: Sequence[Checkpoint | None]) -> set[str]:
+    """Return the sinks that have written nothing since the savepoint `start`.
+
+    `later` has the last savepoint of each version since then, or None for a version that has left none.
+    """
+    batches = _collect_last_batches(start)
+    idle = set(batches) if later else set()
+    for savepoint in later:
+        reached = {} if savepoint is None else _collect_last_batches(savepoint)
+        idle = {sink for sink in idle if reached.get(sink) == batches[sink]}
+    return idle
+
+
+def _collect_last_batches(savepoint: Checkpoint) -> dict[str, set[str]]:
+    """Return the names of the last batches of each sink whose tasks had all written their rows."""
+    names = {task: name for part in savepoint.parts for task, name in part.last_batches.items()}
+    if not (names and savepoint.plan):
+        return {}
+    plan = Plan.decode(savepoint.plan)
+    settled = [sink.id for sink in _sinks(plan) if all(task in names for task in plan.tasks[sink.id])]
+    return {sink: {names[task] for task in plan.tasks[sink]} for sink in settled}
 
 
 def table_of(sink: ComponentPlan) -> str:

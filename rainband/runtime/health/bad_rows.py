@@ -93,17 +93,25 @@ def with_letters_before(findings: list[Finding], now: Statistics, lately: Lately
 
 
 def find_letters_before(now: Statistics, lately: Lately, terms: Terms) -> Iterator[Finding]:
-    """Yield the recent dead letters of the previous version.
+    """Yield the recent dead letters of the previous version, unless they have all been replayed or discarded.
 
     They are never failing, because the new version is not to blame. A rollback with state has taken its letters back.
     """
     for name, recent in lately.given_up_before.items():
-        if name in now.components and (count := min(recent, now.components[name].dead_letters)):
+        if name not in now.components or (terms.of(name).stores_letters and has_empty_store(now, name)):
+            continue
+        if count := min(recent, now.components[name].dead_letters):
             is_tolerated = count < terms.of(name).tolerance * lately.rows_before.get(name, 0)
             within = WITHIN if is_tolerated else ""
             text = f"`{name}` dead-lettered {rows(count)} just before the last deploy or rollback{within}."
             verdict = Verdict.HEALTHY if is_tolerated else Verdict.DEGRADED
             yield Finding.of(verdict, "dead_letters", text, see("dead-letters", now.name), name)
+
+
+def has_empty_store(now: Statistics, name: str) -> bool:
+    """Whether a component is known to store no dead letter, not even in an overflow file."""
+    has_all_workers = not now.partial and now.workers_running >= now.workers_wanted
+    return has_all_workers and not now.evicted and now.components[name].stored_dead_letters == 0
 
 
 def lateness_advice(component: ComponentStatistics) -> str:

@@ -51,6 +51,7 @@ class ComponentTerms:
     shuffles_to: tuple[str, ...] = ()
     in_order: SourceTerms | None = None  # if more tasks of its own would lose the order of its rows
     tolerance: float = 0.0  # topology.health.tolerance.percent, as a fraction
+    stores_letters: bool = True  # False if a bolt subscribes to its dead letters
 
 
 @dataclass(frozen=True, slots=True)

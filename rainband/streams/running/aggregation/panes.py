@@ -26,6 +26,7 @@ from rainband.streams.running.aggregation.open_windows import OpenWindows
 from rainband.streams.running.chain import Chain
 from rainband.streams.running.combining import as_element, is_partial, partial_in, partial_tuple
 from rainband.windows import Aligned, before, describe
+from rainband.windows.kinds import find_late_limit
 
 TIME_MAX: Final = 1e11  # a calendar may fail beyond it, which must be a letter of the element
 new_tuple: Final[Any] = tuple.__new__  # twice as fast as the constructor of a named tuple
@@ -151,6 +152,9 @@ class PaneOperator(Operator):
         if self.is_partly_late:
             panes.move_to(clock)
         return panes.window_start > self.start or clock == inf
+
+    def _find_late_limit(self, watermark: float) -> float:
+        return find_late_limit(self.bolt.window, watermark)
 
     def _is_late(self, tup: Tuple, watermark: float, stored: Callable[[str, Any], Any]) -> bool:
         spans = self.bolt.window.spans(tup.time)

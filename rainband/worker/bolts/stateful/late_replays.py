@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from functools import partial
+from math import isfinite
 from typing import Any
 
 from rainband.errors import Refused
 from rainband.state.rows import ABSENT
+from rainband.topology.traits.abilities import StepAbility, ability
 from rainband.topology.tuples import Tuple
 from rainband.worker.bolts.keys import BROADCAST
 from rainband.worker.bolts.stateful.processor import TransactionProcessor
@@ -39,6 +41,18 @@ def give_to_bolt_if_late(task: BoltTask, tups: list[Tuple], out_of_order: bool) 
         processor.time.put_in_order(tup)
     task.run_queue.mark_ready(task)
     return True
+
+
+def find_late_limit(processor: TransactionProcessor) -> float | None:
+    """Return the event time from which no row is late for the bolt, or None if that is unknown."""
+    time = processor.time
+    watermark = max(time.input_watermark, time.given_watermark)
+    if not isfinite(watermark):
+        return None
+    operator = processor.state.operator
+    if time.in_order or operator is None:
+        return watermark
+    return None if ability(operator.bolt, StepAbility)._is_sql else operator._find_late_limit(watermark)
 
 
 def is_late(processor: TransactionProcessor, tup: Tuple) -> bool:
