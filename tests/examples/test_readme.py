@@ -1,4 +1,4 @@
-"""The README works as printed, and shows the measured figures. `kit/pages.py` says how it is run."""
+"""The README's install works, and it names what was measured. integration/test_first_hour.py runs its examples."""
 
 import json
 import os
@@ -7,14 +7,9 @@ import subprocess
 
 import pytest
 
-from kit.pages import ROOT, Reader, blocks_of
+from kit.pages import ROOT, blocks_of
 
 README = (ROOT / "README.md").read_text()
-
-
-@pytest.mark.slow
-def test_the_readme_prints_what_it_shows(tmp_path):
-    Reader(tmp_path).follow(README)
 
 
 @pytest.mark.skipif(not os.environ.get("RAINBAND_LONG"), reason="set RAINBAND_LONG=1")

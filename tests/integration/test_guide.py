@@ -2,9 +2,9 @@
 
 import pytest
 
-from kit.pages import DOCS, GUIDE, Reader, needs_a_cluster, needs_a_server
+from kit.pages import DOCS, FIRST_HOUR, GUIDE, Reader, needs_a_cluster, needs_a_server
 
-PAGES = [page for page in GUIDE if needs_a_cluster(page) and not needs_a_server(page)]
+PAGES = [page for page in GUIDE if needs_a_cluster(page) and not needs_a_server(page) and page not in FIRST_HOUR]
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.relative_to(DOCS).as_posix())

@@ -28,6 +28,7 @@ from kit.patience import PATIENCE
 ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
 GUIDE = [page for page in sorted(DOCS.rglob("*.md")) if not page.is_relative_to(DOCS / "reference")]
+FIRST_HOUR = [ROOT / "README.md", DOCS / "start" / "quickstart.md", DOCS / "start" / "tutorial.md"]
 CONNECTORS = [page for page in GUIDE if page.parent.name == "connectors" and page.stem != "overview"]
 BLOCK = re.compile(r'^```(?P<language>\w*)(?: title="(?P<title>[^"]+)")?\n(?P<text>.*?)^```$', re.M | re.S)
 VARYING = re.compile(
@@ -88,6 +89,7 @@ class Reader:
         self.folder.mkdir()
         self.terminals = contextlib.ExitStack()
         self.has_cluster = False
+        self.transcript = []  # each command, what it has printed, and what the page shows
         import_path = [str(Path(rainband.__file__).parents[1]), os.environ.get("PYTHONPATH")]
         self.environment = os.environ | {
             "HOME": str(folder),
@@ -95,18 +97,26 @@ class Reader:
             "PYTHONPATH": os.pathsep.join(filter(None, import_path)),
         }
 
-    def follow(self, text):
-        blocks = blocks_of(text)
+    def follow(self, *pages):
+        """Each further page begins in an empty directory, and finds the cluster as the last one has left it."""
         with self.terminals:
-            for block, following in zip(blocks, [*blocks[1:], None], strict=True):
-                if block.title:
-                    self.save(block)
-                elif block.language == "python":
-                    has_output = following is not None and following.language == "text" and not following.title
-                    self.run_script(block, following.text if has_output else "")
-                elif block.language == "console":
-                    for command, shown in re.findall(r"^\$ (.*)\n((?:(?!\$ ).*\n)*)", block.text, re.M):
-                        self.type_in(command, shown)
+            for number, text in enumerate(pages):
+                if number:
+                    self.folder = self.folder.with_name(f"work-{number}")
+                    self.folder.mkdir()
+                self.follow_page(text)
+
+    def follow_page(self, text):
+        blocks = blocks_of(text)
+        for block, following in zip(blocks, [*blocks[1:], None], strict=True):
+            if block.title:
+                self.save(block)
+            elif block.language == "python":
+                has_output = following is not None and following.language == "text" and not following.title
+                self.run_script(block, following.text if has_output else "")
+            elif block.language == "console":
+                for command, shown in re.findall(r"^\$ (.*)\n((?:(?!\$ ).*\n)*)", block.text, re.M):
+                    self.type_in(command, shown)
 
     def save(self, block):
         file = self.folder / block.title
@@ -122,10 +132,12 @@ class Reader:
         done = self.run("python example.py")
         assert done.returncode == 0, f"line {block.line}:\n{done.stderr}"
         assert is_as_shown(done.stdout, shown), f"line {block.line} prints:\n{done.stdout}"
+        self.transcript.append((f"the script at line {block.line}", done.stdout + done.stderr, shown))
 
     def type_in(self, command, shown):
         if command.startswith("rainband up"):
-            self.terminals.enter_context(self.second_terminal(command))
+            if not self.has_cluster:
+                self.terminals.enter_context(self.second_terminal(command))
             return
         deadline, pause_s = time.monotonic() + LIMIT_S, 0.5
         while True:
@@ -135,6 +147,7 @@ class Reader:
                 assert all(warning in shown for warning in warnings), f"$ {command}\n{done.stdout}"
             shows_a_failure = "error: " in shown or command.startswith("rainband health")
             if (done.returncode == 0 or shows_a_failure) and is_as_shown(done.stdout, shown):
+                self.transcript.append((command, done.stdout, shown))
                 return
             may_repeat = self.has_cluster and QUESTION.match(command) and time.monotonic() < deadline
             assert may_repeat, f"$ {command}\n{done.stdout}"
