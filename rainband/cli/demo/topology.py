@@ -36,14 +36,17 @@ def library_files() -> list[str]:
     return sorted(str(path) for path in found if path.is_file())
 
 
-def word_count(directory: str, files: Sequence[str] | None = None, workers: int = 3) -> Topology:
-    """The demo's topology, which writes to the table `counts` of counts.db in `directory`."""
+def word_count(directory: str, files: Sequence[str] | None = None, workers: int = 3, tasks: int | None = None) -> Topology:
+    """The demo's topology, which writes to the table `counts` of counts.db in `directory`.
+
+    `tasks` is the parallelism of the bolts that split and count.
+    """
     config = {"topology.workers": workers, "topology.checkpoint.interval.secs": 0.5}
     builder = TopologyBuilder("word-count", config=config)
     lines = FileSpout(library_files() if files is None else files, encoding="utf-8", errors="replace")
     builder.set_spout("lines", lines)
-    builder.set_bolt("split", Split(), parallelism=2).shuffle_grouping("lines")
-    builder.set_bolt("count", aggregates.Count(output="n"), parallelism=3).fields_grouping("split", ["word"])
+    builder.set_bolt("split", Split(), parallelism=tasks or 2).shuffle_grouping("lines")
+    builder.set_bolt("count", aggregates.Count(output="n"), parallelism=tasks or 3).fields_grouping("split", ["word"])
     store = SqlSink("counts", url=f"sqlite:///{directory}/{DATABASE}", key=["word"])
     builder.set_bolt("store", store).global_grouping("count")
     return builder.create_topology()
