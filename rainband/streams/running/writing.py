@@ -24,8 +24,8 @@ def columns_of(element: Any) -> dict[str, Any]:
     """A new dict with the columns of an element. Raises TypeError if it cannot be a row."""
     columns = dict(element if type(element) is dict else record_of(element))
     if element is None or not columns:
-        condition = "is not None" if element is None else f"!= {element!r:.60}"
-        problem = f"write() got {element!r:.60}, which has no columns: skip it with .filter(lambda x: x {condition})"
+        step = "drop_none()" if element is None else f"filter(lambda x: x != {element!r:.60})"
+        problem = f"write() got {element!r:.60}, which has no columns: skip it with .{step}"
         raise bad_value(TypeError(problem))
     for name in columns:
         if not isinstance(name, str):

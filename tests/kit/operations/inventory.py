@@ -27,6 +27,7 @@ STAND_INS = {
 EXEMPT = {
     "step Stream.print": "it only writes to a sink that keeps nothing",
     "step KeyedStream.print": "likewise",
+    "step Stream.drop_none": "it is a filter",
     "spout ShellSpout": "its rows and positions are those of another program",
     "trait is_bounded": "a bounded run is local, and has no operations",
 }

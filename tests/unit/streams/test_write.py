@@ -105,7 +105,7 @@ def test_an_element_that_cannot_be_a_row_fails_alone():
     assert (stored("items"), completed.statistics.dead_letters) == ([{"item": "tea"}, {"item": "oil"}], 5)
     assert completed.statistics.components["rows"].executed == len(elements), "none is retried"
     errors = " ".join(error.error for error in completed.errors())
-    assert ".filter(lambda x: x is not None)" in errors
+    assert ".drop_none()" in errors
     assert "use str(key)" in errors
     assert "needs the column 'item'" in errors
     assert "a column needs a name" in errors
