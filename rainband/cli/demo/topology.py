@@ -36,7 +36,9 @@ def library_files() -> list[str]:
     return sorted(str(path) for path in found if path.is_file())
 
 
-def word_count(directory: str, files: Sequence[str] | None = None, workers: int = 3, tasks: int | None = None) -> Topology:
+def word_count(
+    directory: str, files: Sequence[str] | None = None, workers: int = 3, tasks: int | None = None
+) -> Topology:
     """The demo's topology, which writes to the table `counts` of counts.db in `directory`.
 
     `tasks` is the parallelism of the bolts that split and count.
