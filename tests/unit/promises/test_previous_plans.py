@@ -13,6 +13,7 @@ SCRIPT = Path(__file__).with_name("packed_jobs.py")
 URL = "http://127.0.0.1:1"  # nothing runs, so nothing connects
 ARGUMENTS = {
     "async_http": [URL],
+    "card_decisions": ["127.0.0.1:1"],
     "embeddings": [URL],
     "folder_embeddings": ["/documents"],
     "kafka_to_postgres": ["127.0.0.1:1", "sqlite:////sales.db"],
