@@ -56,7 +56,7 @@ def every_kind():
 
 
 def scripts():
-    for folder in ("benchmarks", "docs", "examples", "tests/integration/sql"):
+    for folder in ("benchmarks", "docs", "examples", "tests/unit/whole_jobs/sql"):
         yield from [file.read_text() for file in sorted((ROOT / folder).rglob("*.sql"))]
     for page in [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]:
         yield from re.findall(r"```sql\n(.*?)```", page.read_text(), re.DOTALL)
