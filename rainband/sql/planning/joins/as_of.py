@@ -1,7 +1,7 @@
 """ASOF joins of unbounded streams.
 
 Both sides become one stream, which is released in order of time. The step after that keeps the versions of the right
-side that later rows may still match.
+side that later rows may still match. With an `AgeLimit`, it drops the versions that are too old for all of them.
 """
 
 from __future__ import annotations
@@ -13,12 +13,13 @@ from typing import Any
 from sqlglot import exp
 
 from rainband.sql.plan import HASH, SEQUENCE, TIME, WEIGHT, Columns, Revision, Side, side_name
-from rainband.sql.planning.aggregation.bounded_over import followed_time, hold_in_order
+from rainband.sql.planning.aggregation.bounded_over import followed_time, hold_in_order, select_unfinished
 from rainband.sql.planning.aggregation.windows import ADD_WATERMARK
 from rainband.sql.planning.clauses import Item
 from rainband.sql.planning.relations import Relation, revised, union
 from rainband.sql.planning.time_attributes import Time, after_waiting, either
 from rainband.sql.syntax import (
+    INEQUALITIES,
     NeedsWatermark,
     Node,
     QueryRefused,
@@ -30,6 +31,7 @@ from rainband.sql.syntax import (
     listed,
     quote,
     text,
+    unwrapped,
     verbatim,
 )
 from rainband.sql.types import python_type
@@ -37,9 +39,18 @@ from rainband.sql.weights import replacing, scan, summary, together
 
 ASOF_KINDS = ("ASOF", "ASOF INNER", "ASOF LEFT")
 OWNER = "__owner"  # stands for the PRIMARY KEY of a version, if that is known
+OWN_TIME = "__own_time"  # of a version, which may come into force later than that
 FILTER_FIRST = (
     "Filter the right side in a view or subquery: WHERE would drop rows instead of finding them an older match"
 )
+
+
+@dataclass(frozen=True)
+class AgeLimit:
+    """A condition of ON that lets a version match only for the constant interval `span` after its time."""
+
+    condition: Node
+    span: Node
 
 
 @dataclass(frozen=True)
@@ -51,6 +62,7 @@ class Conditions:
     moments: list[Node]
     """The times that are compared."""
     comparison: str
+    limit: AgeLimit | None
 
     @property
     def keys(self) -> list[str]:
@@ -68,7 +80,7 @@ class Conditions:
 
     def describe_growth(self) -> str:
         """Return what the state grows with, or '' if it does not."""
-        if not self.pairs:
+        if not self.pairs or self.limit:
             return ""
         return f"every distinct {', '.join([label(right) for _, right in self.pairs])}"
 
@@ -153,11 +165,15 @@ class AsOfJoin:
         grows = self.conditions.describe_growth()
         fold = replacing(kept, columns)
         output = self._select_matches(batch, versions)
-        return Revision("tail", self.meaning, sides, grows, columns, fold, output=output, is_numbered=True)
+        limit = self.conditions.limit
+        sweep = select_unfinished(rows, "__at", columns, [text(limit.span)]) if limit else ""
+        return Revision("tail", self.meaning, sides, grows, columns, fold, output=output, is_numbered=True, sweep=sweep)
 
     def _select_versions(self, changes: str) -> tuple[str, str]:
         """Return SQL for the versions that are left after `changes`, and for the one in force from each change on."""
         keys = self.conditions.keys
+        if self.conditions.limit:
+            changes = f"(SELECT *, __at AS {OWN_TIME} FROM {changes})"
         if joins_history(self.right, self.item):
             return _select_history(changes, keys)
         if self.has_owners:
@@ -168,11 +184,16 @@ class AsOfJoin:
         same_keys = [_same_key(key, self.shared_columns[key]) for key in self.conditions.keys]
         on = " AND ".join([*same_keys, f"__l.__at {self.conditions.comparison} __r.__at"])
         items = [f"__l.{name}" for name in map(quote, self.left_columns)]
-        items += [f"CASE WHEN NOT __r.__ends THEN __r.{name} END AS {name}" for name in map(quote, self.right_columns)]
+        matches = "NOT __r.__ends"
+        if limit := self.conditions.limit:
+            times = dict(zip(self.conditions.moments, ["__l.__at", f"__r.{OWN_TIME}"], strict=True))
+            is_recent = limit.condition.transform(lambda part: verbatim(times[part]) if part in times else part)
+            matches += f" AND {text(is_recent)}"
+        items += [f"CASE WHEN {matches} THEN __r.{name} END AS {name}" for name in map(quote, self.right_columns)]
         return f"""
         SELECT {", ".join([*items, f"epoch_us(__l.__at) AS {TIME}"])}
         FROM (SELECT * FROM {batch} WHERE __is_left) AS __l ASOF LEFT JOIN {versions} AS __r ON {on}
-        WHERE {"true" if "LEFT" in self.item.kind else "NOT __r.__ends"} ORDER BY __l.__at, __l.{SEQUENCE}"""
+        WHERE {"true" if "LEFT" in self.item.kind else matches} ORDER BY __l.__at, __l.{SEQUENCE}"""
 
 
 def joins_beside_key(right: Relation, item: Item) -> bool:
@@ -236,7 +257,7 @@ def _same_key(key: str, kind: str) -> str:
 
 def _as_of_conditions(left: Relation, right: Relation, item: Item) -> Conditions:
     """Parse the ON clause. Raises QueryRefused."""
-    pairs, moments, comparison = [], list[Node](), ""
+    pairs, moments, comparison, others = [], list[Node](), "", []
     for condition in item.on:
         operands = [condition.left, condition.right] if isinstance(condition, exp.Binary) else []
         is_turned = bool(operands) and columns_in(operands[0]) <= right.columns.keys()
@@ -249,13 +270,48 @@ def _as_of_conditions(left: Relation, right: Relation, item: Item) -> Conditions
         elif fits and not moments and type(condition) in comparisons:
             moments, comparison = operands, comparisons[type(condition)]
         else:
-            is_filter = columns_in(condition) <= right.columns.keys() and item.kind in ASOF_KINDS
-            fix = FILTER_FIRST if is_filter else _advise_without_asof(item)
-            raise QueryRefused(at(condition, "an ASOF JOIN of unbounded streams cannot have this condition"), fix)
+            others.append(condition)
+    limit = None
+    for condition in others:
+        found = _parse_age_limit(condition, moments) if moments and not limit else None
+        if found is None or left.type_of(found.span) != "INTERVAL":
+            problem = "an ASOF JOIN of unbounded streams cannot have this condition"
+            raise QueryRefused(at(condition, problem), _advise_for_condition(condition, moments, right, item))
+        limit = found
     if not moments or item.kind not in ASOF_KINDS:
         problem = f"this {item.kind} JOIN of unbounded streams is not supported"
         raise QueryRefused(at(item.node, problem), _advise_without_asof(item))
-    return Conditions(sorted(pairs, key=lambda pair: text(pair[0])), moments, comparison)
+    return Conditions(sorted(pairs, key=lambda pair: text(pair[0])), moments, comparison, limit)
+
+
+def _parse_age_limit(condition: Node, moments: Sequence[Node]) -> AgeLimit | None:
+    """Recognize `left - span <= right`, `left <= right + span` and `left - right <= span`, also strict or turned."""
+    if isinstance(condition, exp.Is) and condition.expression == exp.true():
+        condition = unwrapped(condition.this)
+    if not isinstance(condition, INEQUALITIES):
+        return None
+    low, high = map(unwrapped, [condition.left, condition.right])
+    if isinstance(condition, exp.GT | exp.GTE):
+        low, high = high, low
+    left, right = moments
+    for span in [high, *low.iter_expressions(), *high.iter_expressions()]:
+        forms = [
+            (exp.Sub(this=left.copy(), expression=span.copy()), right),
+            (left, exp.Add(this=right.copy(), expression=span.copy())),
+            (exp.Sub(this=left.copy(), expression=right.copy()), span),
+        ]
+        if (low, high) in forms and not columns_in(span):
+            return AgeLimit(condition, span)
+    return None
+
+
+def _advise_for_condition(condition: Node, moments: Sequence[Node], right: Relation, item: Item) -> str:
+    used = columns_in(condition)
+    if item.kind in ASOF_KINDS and used <= right.columns.keys():
+        return FILTER_FIRST
+    if item.kind in ASOF_KINDS and moments and used == columns_in(*moments):
+        return "To limit the age of a match, write one condition such as r.time >= a.time - INTERVAL 7 DAY"
+    return _advise_without_asof(item)
 
 
 def _advise_without_asof(item: Item) -> str:
