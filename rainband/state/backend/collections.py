@@ -78,6 +78,7 @@ class ListTable(Table):
         self.call.enter(other)
         added = list(self.read(None))
         self.erase()
+        self.memos.pop(self.call.row, None)
         self.call.enter(part)
         if added:
             self.read(None).extend(added)

@@ -12,6 +12,7 @@ commutative, as it would with one result per pane. Disorder makes many runs. The
 from __future__ import annotations
 
 from bisect import bisect_left
+from collections.abc import Sequence
 from math import inf
 from typing import Any, Final, cast
 
@@ -20,6 +21,7 @@ from rainband.records.checkpoints import LACKS_MERGE, PARTIAL_RESULTS
 from rainband.state.copying.values import copied, is_constant, same
 from rainband.streams.elements import Windowed
 from rainband.streams.running.aggregation.built_in import Seeded
+from rainband.streams.running.aggregation.window_values import WindowValues
 from rainband.streams.running.chain import Chain
 from rainband.streams.running.operators import FoldOperator
 from rainband.windows.sliding import Pane, SlidingPanes
@@ -38,7 +40,7 @@ def partials_in(runs: list[tuple[Any, ...]], start: float, end: float) -> list[A
     return [run[1] for run in runs if start <= start_of(run) < end]
 
 
-def nearest_run(runs: list[Any], pane: Pane) -> int:
+def nearest_run(runs: Sequence[Any], pane: Pane) -> int:
     """The position of the last run in the pane, or else of one in the nearest pane with a common window, or -1."""
     found, distance = -1, inf
     for position in range(len(runs) - 1, -1, -1):
@@ -58,6 +60,8 @@ class RunOperator(FoldOperator):
         self.aggregate = bolt.aggregate
         self.is_seeded: bool = isinstance(bolt.aggregate, Seeded)
         self.partials: list[Any] = []  # of the window that is ending
+        self.has_later_runs = False  # than that window needs
+        self.values: WindowValues | None = None  # if it has quantiles
         if self._panes is not None:
             self._whole_state = self.whole_state
             may_share = bolt.updates != "all" and self.interval_s is None
@@ -73,16 +77,25 @@ class RunOperator(FoldOperator):
     def open(self, scope: Scope) -> None:
         super().open(scope)
         self.bolt.with_runs = self.with_runs
+        if slots := self.aggregate.list_value_slots():
+            self.values = WindowValues(slots, self.bolt, self.kept)
 
     # Filling
 
+    def _execute(self, tup: Tuple) -> None:
+        seeded = self.seeded
+        if self.values is None or seeded is None:
+            super()._execute(tup)
+        else:
+            seeded.table.assign(None, self.values.move_full_chunks(seeded.with_element(tup, tup.time)))
+
     def _add_once(self, tup: Tuple, pane: Pane, panes: SlidingPanes) -> None:
-        runs = self.kept.read()
+        runs: Sequence[Any] = self.kept._view()
         nearest = nearest_run(runs, pane)
         nearest_start: float = -inf if nearest < 0 else runs[nearest][0]
         if nearest_start != pane.start:
             self._open_windows(panes.windows_without(pane, nearest_start))
-        elif self.is_seeded or nearest == len(runs) - 1:  # between panes, those ignore the order of arrival
+        elif self.can_extend(runs, nearest):
             self.kept.replace(nearest, nearest + 1, [(pane.start, self.added(runs[nearest][1], tup))])
             return
         partial = self.added(self.aggregate.start, tup)
@@ -90,10 +103,18 @@ class RunOperator(FoldOperator):
             self.merged(copied(runs[nearest][1]), [partial])  # a bad element fails alone, and not its windows
         self.kept.append((pane.start, partial))
         count = min(panes.overlap, MOVED_RUNS_MAX)
-        if len(runs) >= RUNS_PER_WINDOW * panes.overlap and len(runs) % count == 0:
-            self.move_to_records(runs[:count], panes)
+        if self.values is None and len(runs) >= RUNS_PER_WINDOW * panes.overlap and len(runs) % count == 0:
+            self.move_to_records(self.kept.read()[:count], panes)
+
+    def can_extend(self, runs: Sequence[Any], position: int) -> bool:
+        """Whether the last run of a pane can take its next element."""
+        if self.values is not None:
+            return not self.values.is_full(runs[position][1])
+        return self.is_seeded or position == len(runs) - 1  # between panes, those ignore the order of arrival
 
     def _can_absorb(self) -> bool:
+        if self.values is not None:
+            return False
         if self._panes is None:
             return super()._can_absorb()
         return self._shared_content != "" and self.seeded is not None and self.seeded.can_absorb()
@@ -182,21 +203,29 @@ class RunOperator(FoldOperator):
         runs = self.kept.read()
         partials: list[Any] = []
         needed: list[Any] = []
+        stop = passed = 0  # the runs from `stop` on stay in place, so that a checkpoint need not write them again
         for run in runs:
+            passed += 1
             run_start = start_of(run)
             if start <= run_start < end:
                 partials.append(run[1])
             if run_start >= keep_from:
                 needed.append(run)
+            else:
+                stop = passed
         self.partials = partials
-        if len(needed) < len(runs):
-            self.kept.replace(0, len(runs), needed)
+        if stop > 0:
+            self.kept.replace(0, stop, needed[: stop + len(needed) - len(runs)])
+        self.has_later_runs = len(needed) > 0
         return []
 
     def execute_window(self, window: Window) -> None:
+        if self.values is not None:
+            self.execute_with_quantiles(window, self.values)
+            return
         has_memo = self.is_seeded and len(self.partials) >= MEMO_FROM
         if not has_memo:
-            self.kept._drop_memo()  # at the latest for the key's last window, which has few runs
+            self.kept._drop_memo(self.kept.call.key)  # at the latest for the key's last window, which has few runs
         if not self.partials:
             super().execute_window(window)
             return
@@ -204,15 +233,37 @@ class RunOperator(FoldOperator):
         self.scope.callback = "execute_window"
         known = self.bolt.current_value()
         if has_memo:
-            total = copied(self.aggregate.merge_all(known, partials, self.kept._open_memo()))
+            total = copied(self.aggregate.merge_all(known, partials, self.kept._open_memo(self.kept.call.key)))
         else:
             total = self.continued(known, partials)
+        self.bolt.chain.push(Windowed(self.bolt.key[0], self.aggregate.result(total), window.start, window.end))
+
+    def execute_with_quantiles(self, window: Window, values: WindowValues) -> None:
+        self.scope.callback = "execute_window"
+        call = self.kept.call
+        partials, self.partials = self.partials, []
+        total = self.aggregate.merge_all(self.bolt.current_value(), partials, [])
+        total = values.add_full_chunks(total)
+        self.kept._drop_memo(call.row)
+        if partials and self.has_later_runs:
+            total = values.sort_again(total, call.key)
+        else:
+            self.kept._drop_memo(call.key)
         self.bolt.chain.push(Windowed(self.bolt.key[0], self.aggregate.result(total), window.start, window.end))
 
     def with_runs(self, value: Any) -> Any:
         """The value for an early result. A window has runs only if a deploy has just added `early_s`."""
         partials, self.partials = self.partials, []
-        return self.continued(copied(value), partials) if partials else value
+        if partials:
+            value = self.continued(copied(value), partials)
+        values = self.values
+        return value if values is None else values.sort_again(values.add_full_chunks(value), self.kept.call.row)
+
+    def _read_record(self) -> dict[str, Any]:
+        state = super()._read_record()
+        if self.values is not None and "value" in state:
+            state["value"] = self.values.add_full_chunks(state["value"])
+        return state
 
     def give_up(self, at: float, name: Any) -> dict[str, Any]:
         letter = super().give_up(at, name)
