@@ -112,7 +112,8 @@ def test_tracing(broker, tmp_path):
 
 
 def test_backfill(broker, tmp_path):
-    broker.create_topic("sales", 1, {"retention.ms": "-1"})
+    for topic in "sales", "prices":
+        broker.create_topic(topic, 1, {"retention.ms": "-1"})
     follow("../recipes/backfill", tmp_path, "localhost:9092", broker.servers)
 
 
