@@ -10,11 +10,13 @@ from typing import Any
 import msgspec
 
 from rainband import Bolt, FailTuple, Spout, TopologyContext, Tuple
+from rainband.drpc.cancels import DROP, CancelledRequests
 from rainband.drpc.link import ServerLinks
 from rainband.errors import EmitRefused, UsageError
 from rainband.state.copying.input_copies import InputCopier
+from rainband.topology.traits.abilities import RequestAbility
 
-BEGIN, FINISH, DROP = "begin", "finish-", "drop"
+BEGIN, FINISH = "begin", "finish-"
 REQUEST_ID = re.compile(r"\d+-[0-9a-f]{16}-\d+")
 
 
@@ -44,7 +46,7 @@ class BatchBolt:
         raise EmitRefused(f"{type(self).__name__} is not running", "Add it to a LinearDRPCTopologyBuilder")
 
 
-class RequestSpout(Spout):
+class RequestSpout(Spout, RequestAbility):
     """`finishes` are the streams that end each batch bolt, in order."""
 
     def __init__(self, function: str, finishes: Sequence[str]) -> None:
@@ -61,14 +63,23 @@ class RequestSpout(Spout):
         def begin(request_id: str, args: str) -> None:
             mailbox.emit([request_id], stream=BEGIN, message_id=(request_id, args, 0))
 
+        self.cancelled = self._watch_cancels(context)
         self.servers = ServerLinks(context, self.function, begin)
+
+    def _name_function(self) -> str:
+        return self.function
+
+    def _watch_cancels(self, context: TopologyContext) -> CancelledRequests:
+        return CancelledRequests(context, self.function)
 
     def next_tuple(self) -> None:
         """Requests come through the mailbox."""
 
     def ack(self, message_id: tuple[str, str, int]) -> None:
         request_id, args, phase = message_id
-        if phase + 1 < len(self.phases):
+        if request_id in self.cancelled:
+            self.emit([request_id], stream=DROP, message_id=None)
+        elif phase + 1 < len(self.phases):
             stream = self.phases[phase + 1]
             values = [request_id, args] if stream == "default" else [request_id]
             self.emit(values, stream=stream, message_id=(request_id, "", phase + 1))
@@ -79,6 +90,7 @@ class RequestSpout(Spout):
 
     def close(self) -> None:
         self.servers.close()
+        self.cancelled.close()
 
 
 class PerRequest(Bolt):
