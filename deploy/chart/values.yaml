@@ -126,7 +126,7 @@ drpc:
   port: 3774
   # Open calls per server. Further ones get 429.
   maxWaiting: 1000
-  # The entry of the tokens' Secret that workers send. With ui.existingSecret, add a token of the role operate to it.
+  # The entry of the tokens' Secret that workers of 0.19.0 send. Newer ones use the cluster's key.
   tokenKey: operate
   resources:
     requests: {cpu: 100m, memory: 128Mi}

@@ -16,6 +16,8 @@ from kit.control_plane import ControlPlane
 from kit.kubelet import Kubelet
 from rainband import Client
 from rainband.build import VERSION
+from rainband.drpc.readiness import READY_PATH
+from rainband.drpc.server import GRACEFULLY
 from rainband.messaging.keys import cluster_keys
 
 CHART = Path(__file__).resolve().parents[2] / "deploy" / "chart"
@@ -285,6 +287,16 @@ def test_workers_get_two_drpc_servers_and_a_token(plane, tmp_path):
     assert [server.partition(".")[0] for server in servers] == ["own-drpc-0", "own-drpc-1"]
     token = variables["RAINBAND_SECRET_DRPC_TOKEN"]["valueFrom"]["secretKeyRef"]
     assert {token["key"], "call"} <= objects["Secret", token["name"]]["data"].keys()
+
+
+def test_an_update_of_the_drpc_servers_waits_for_workers_and_callers(plane, tmp_path):
+    spec = render(plane, tmp_path, "ui: {enabled: false}")["StatefulSet", "own-drpc"]["spec"]
+    pod = spec["template"]["spec"]
+    (container,) = pod["containers"]
+    assert container["readinessProbe"]["httpGet"]["path"] == READY_PATH
+    assert spec["minReadySeconds"] > 30  # for which DNS is cached
+    _, pause_s = container["lifecycle"]["preStop"]["exec"]["command"]
+    assert pod["terminationGracePeriodSeconds"] > int(pause_s) + sum(GRACEFULLY)
 
 
 def test_a_job_is_scaled_with_one_number(plane, tmp_path):

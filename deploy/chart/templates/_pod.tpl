@@ -96,7 +96,8 @@ spec:
     {{- with .values.volumes }}{{ toYaml . | nindent 4 }}{{ end }}
 {{- end }}
 
-{{/* Such pods, with a volume each if they have `storage`, their headless Service, and a budget that evicts one at a time. */}}
+{{/* Such pods, with a volume each if they have `storage`, their headless Service, and a budget that evicts one at a time.
+With its own `minReadySeconds`, an update waits for that long before it stops the next pod. */}}
 {{- define "rainband.statefulSet" -}}
 {{- $component := list .root .component -}}
 apiVersion: v1
@@ -115,6 +116,9 @@ spec:
   serviceName: {{ include "rainband.name" .root }}-{{ .component }}
   replicas: {{ int .values.replicas }}
   podManagementPolicy: Parallel
+  {{- with .own.minReadySeconds }}
+  minReadySeconds: {{ . }}
+  {{- end }}
   selector:
     matchLabels: {{- include "rainband.selector" $component | nindent 6 }}
   template: {{- include "rainband.pod" . | nindent 4 }}
