@@ -10,6 +10,10 @@ from rainband.sql import Query
 from rainband.streams import StreamBuilder
 
 ASSERT = "CUDA error: device-side assert triggered\nCUDA kernel errors might be asynchronously reported"
+TORCH_SCRIPT = (
+    "The following operation failed in the TorchScript interpreter.\n"
+    "Traceback of TorchScript (most recent call last):\nRuntimeError: "
+)
 
 
 def make_error(module, name, *arguments, base=Exception, **attributes):
@@ -37,6 +41,16 @@ def caused_by(cause):
         make_error(
             "onnxruntime.capi", "Fail", "[ONNXRuntimeError] : 1 : FAIL : CUDA failure 700: an illegal memory access"
         ),
+        make_error(
+            "onnxruntime.capi",
+            "Fail",
+            "[ONNXRuntimeError] : 1 : FAIL : Non-zero status code returned while running Gather node. "
+            "Status Message: CUDA error cudaErrorIllegalAddress:an illegal memory access was encountered",
+        ),
+        RuntimeError(f"{TORCH_SCRIPT}{ASSERT}"),
+        RuntimeError("CUDA failed with error an illegal memory access was encountered"),
+        RuntimeError("CUDA error: uncorrectable ECC error encountered"),
+        RuntimeError("CUDA error: uncorrectable NVLink error detected during the execution"),
         caused_by(RuntimeError(ASSERT)),
         ExceptionGroup("tasks", [FailWorker("the device is lost")]),
     ],
@@ -50,6 +64,8 @@ def test_these_errors_break_the_process(error):
     [
         RuntimeError("CUDA error: out of memory"),
         RuntimeError("CUDA error: invalid device ordinal"),
+        RuntimeError(f"{TORCH_SCRIPT}CUDA error: out of memory"),
+        RuntimeError("CUDA failed with error out of memory"),
         RuntimeError(f"the server said: {ASSERT}"),
         ValueError(ASSERT),
         make_error("client", "ServerError", ASSERT, base=RuntimeError, status_code=500),

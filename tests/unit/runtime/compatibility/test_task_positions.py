@@ -1,9 +1,13 @@
 """The tasks of a spout never get each other's offsets, and spouts with partitions still change their tasks."""
 
 import pytest
+from msgspec.structs import replace
 
 from kit.appended import ROWS
-from rainband import Bolt, LocalCluster, Refused, ReliableSpout, State, StatefulBolt, TopologyBuilder
+from rainband import Bolt, LocalCluster, Refused, ReliableSpout, State, StatefulBolt, TopologyBuilder, UsageError
+from rainband.runtime.checkpoints.positions import select_entries
+from rainband.runtime.compatibility.task_positions import has_stale_entries, has_uneven_keys
+from rainband.topology.plan import ComponentPlan
 
 
 class Shards(ReliableSpout):
@@ -105,3 +109,45 @@ def test_partitions_go_to_more_tasks(deploy):
     deploy(1, key="shard-{}")
     deploy(3, key="shard-{}")
     assert has_seen_each_row_once()
+
+
+@pytest.mark.slow
+def test_an_unchanged_spout_is_never_refused_for_its_keys(deploy):
+    for _ in range(2):
+        deploy(2, key="shard-{0}")
+    assert has_seen_each_row_once()
+    with pytest.raises(Refused, match="needless"):
+        deploy(2, key="shard-{0}", keep_state=["shards"])
+
+
+@pytest.mark.slow
+def test_a_spout_can_gain_own_partitions_together_with_tasks(deploy):
+    deploy(2, key="shard-{0}")
+    deploy(3, key="shard-{}")
+    assert has_seen_each_row_once()
+
+
+OWN = ComponentPlan("shards", "spout", {}, (), 2, 2, 0, digest="a", seeks=True, has_own_position=True)
+
+
+def test_different_keys_are_a_doubt_only_for_a_changed_spout():
+    uneven, changed = [{"east": 1}, {"west": 1}], replace(OWN, digest="b")
+    assert has_uneven_keys(OWN, changed, uneven)
+    assert not has_uneven_keys(OWN, OWN, uneven)
+    assert not has_uneven_keys(OWN, changed, [{"offset": 1}, {"offset": 2}])
+    assert not has_uneven_keys(OWN, replace(changed, declares_partitions=True), uneven)
+
+
+def test_partitions_cannot_move_while_tasks_have_stale_cursors():
+    declared = replace(OWN, declares_partitions=True)
+    cursors = [{"east": "page-12", "west": "page-6"}, {"east": "page-6", "west": "page-12"}]
+    assert has_stale_entries(OWN, replace(declared, tasks=3), cursors)
+    assert not has_stale_entries(OWN, declared, cursors)
+    assert not has_stale_entries(OWN, replace(declared, tasks=3), [{"east": 12, "west": 6}, {"east": 6, "west": 12}])
+
+
+def test_only_the_entries_of_own_partitions_are_stored():
+    assert select_entries({"east": 1, "west": 2}, ["west", "north"]) == {"west": 2}
+    for mistake in ("west", None):
+        with pytest.raises(UsageError, match=r"own_partitions\(\) returned"):
+            select_entries({"west": 2}, mistake)
