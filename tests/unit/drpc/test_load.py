@@ -1,5 +1,6 @@
 """Calls count as work: for the diagnosis, for health, and for the autoscaler."""
 
+import sys
 from types import SimpleNamespace
 
 import pytest
@@ -23,6 +24,8 @@ class Card(StatefulBolt):
 
     @serve
     def look(self, request):
+        if "exit" in request:
+            sys.exit(request["exit"])
         return self.rows
 
     @serve
@@ -113,6 +116,12 @@ def test_rare_errors_and_invalid_requests_leave_a_job_healthy(job):
     fail(job, {"card": 1}, times=3)
     fail(job, {"no card": 1}, times=10)
     assert job.statistics().health.findings == ()
+
+
+def test_a_function_that_exits_fails_only_its_call(job):
+    with pytest.raises(UsageError, match="look raised SystemExit"):
+        job.call("look", {"card": 1, "exit": 2})
+    assert (job.call("look", {"card": 1}), job.statistics().restarts) == (0, 0)
 
 
 def test_an_error_names_its_function(job):
