@@ -17,6 +17,7 @@ from rainband.client.blobs import Control
 from rainband.client.monitoring.key_lookup import (
     Found,
     arrange_parts,
+    describe_wrong_length,
     find_bolt,
     find_keys,
     has_window_starts,
@@ -57,6 +58,7 @@ class FoundStates(Record, frozen=True):
     """The state of each key, by attribute. A page also has its `keys`, and the `cursor` of the next page or null.
 
     There is a `hint` if a key has no state, but the same key as a number instead of text, or the reverse, has one.
+    There is also one if a text without state has too few or too many parts.
     """
 
     states: list[dict[str, Any]]
@@ -89,6 +91,9 @@ class StateRoute:
                 bolt = self._find_bolt(reader)
                 answers = find_keys(reader, [list_forms_of_text(text, bolt) for text in wanted.texts])
                 found = {"states": [state for _, state in answers]}
+                unknown = [text for text, (_, state) in zip(wanted.texts, answers, strict=True) if not state]
+                if hint := next(filter(None, [describe_wrong_length(text, bolt) for text in unknown]), ""):
+                    found["hint"] = hint
             else:
                 page = reader.page(self._page_at(wanted.cursor, wanted.limit))
                 found = {"states": [state for _, state in page.pairs], "keys": [key for key, _ in page.pairs]}

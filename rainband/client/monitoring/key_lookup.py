@@ -73,7 +73,21 @@ def name_key_parts(bolt: ComponentPlan) -> list[str]:
 def has_window_starts(bolt: ComponentPlan) -> bool:
     """Whether each window has its own state. The last rows of a key are one window, and panes are one list."""
     window = bolt.layout.get("window", "")
-    return bool(window) and not window.startswith("Last(") and "aggregate" not in bolt.layout
+    has_panes = "aggregate" in bolt.layout and "content" not in bolt.layout
+    return bool(window) and not window.startswith("Last(") and not has_panes
+
+
+def describe_wrong_length(text: str, bolt: ComponentPlan) -> str:
+    """Return which parts a key has if the line `text`, which has found no state, has another number of words."""
+    names = name_key_parts(bolt)
+    try:
+        words = shlex.split(text)
+    except ValueError:
+        words = text.split()
+    if len(words) == len(names) or (not words and any(bolt.states.values())):
+        return ""
+    parts = f"{len(names)} part{'s' * (len(names) != 1)}: {', '.join(names)}" if names else "no parts"
+    return f"{bolt.id} has no state for {text.strip() or 'an empty key'}. Its keys have {parts}"
 
 
 def list_forms(words: Sequence[str], bolt: ComponentPlan) -> list[Key]:

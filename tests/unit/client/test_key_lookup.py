@@ -138,6 +138,20 @@ def test_a_windowed_total_of_a_stream_takes_only_the_key(start):
     assert job.type("tea", "7200")[0].endswith("total ITEM")
 
 
+@pytest.mark.parametrize("fields", [["item"], ["item", "shop"]])
+def test_a_window_that_folds_is_found_by_its_start(start, fields):
+    builder = StreamBuilder("job")
+    rows = [("tea", "north", 300, 7200), ("tea", "north", 500, 7201)]
+    keyed = builder.source(open_source(rows, ["item", "shop", "cents", "at"])).key_by(*fields)
+    windows = keyed.window(Tumbling(3600), lateness_s=5)
+    windows.aggregate(0, lambda total, row: total + row["cents"], name="total").to("end", len)
+    job = start(builder)
+    assert list(job.check_listed_keys().values()) == ["value = 800"]
+    parts = f"{len(fields) + 1} parts: {', '.join(fields)}, window_start"
+    assert job.post(texts=["tea"])["hint"] == f"total has no state for tea. Its keys have {parts}"
+    assert "hint" not in job.post(texts=["rum " * len(fields) + "7200"])
+
+
 def test_a_window_is_found_by_its_start_and_deleted_by_its_key(start):
     builder = TopologyBuilder("job")
     builder.set_spout("rows", open_source([(ID, 300, 7200), (ID, 500, 10_800)], ["id", "cents", "at"]))
