@@ -129,7 +129,7 @@ CREATE VIEW large AS SELECT * FROM sales WHERE qty > $min;
     desk.enter("parameter min", "2")
     desk.enter("parameter file", f"{desk.home}/feb.csv")
     desk.click("Use these values")
-    desk.until_dialog("is new, so the results will change")
+    desk.until_dialog("The input of sales has changed.")
     browser.until_text("Undeployed changes: sales (changed)")
     desk.look("new-input")
     desk.confirm()

@@ -9,22 +9,24 @@ UNLESS = "unless you start from the beginning"
 
 
 def describe_effect(mapping: StateMapping, statistics: Statistics | None) -> str:
-    """Return which rows the new version applies to, or '' if no spout continues from its position."""
+    """Return which rows the new version applies to, or '' if no spout continues from its position.
+
+    It says nothing about the rows of another input. They may have been read before, be late, or only be looked up.
+    """
     old, new = mapping.old.components, mapping.new.components
-    before = {mapping.component(name): spout for name, spout in old.items() if spout.kind == "spout" and spout.seeks}
+    before = {mapping.component(name): spout for name, spout in old.items() if spout.kind == "spout"}
     spouts = [spout for spout in new.values() if spout.kind == "spout"]
-    if not any(spout.id in before for spout in spouts):
+    if not any(spout.id in before and before[spout.id].seeks for spout in spouts):
         return ""
-    changed = [
-        mapping.new.labels.get(spout.id, spout.id)
-        for spout in spouts
-        if spout.seeks and (spout.id not in before or before[spout.id].reads != spout.reads)
-    ]
-    if changed:
-        return (
-            f"The input of {', '.join(sorted(changed))} is new, so the results will change. "
-            f"Its rows are added to the totals and sinks so far, {UNLESS}."
-        )
+    labels = {spout.id: mapping.new.labels.get(spout.id, spout.id) for spout in spouts}
+    fresh = sorted([labels[spout.id] for spout in spouts if spout.id not in before])
+    changed = sorted([labels[one.id] for one in spouts if one.id in before and before[one.id].reads != one.reads])
+    if fresh or changed:
+        facts = [f"The input of {', '.join(changed)} has changed."] * bool(changed)
+        facts += [f"There is no saved position for {', '.join(fresh)}."] * bool(fresh)
+        return " ".join(facts)
+    if mapping.dropped:
+        return "The change applies only to new rows."
     if statistics is not None and statistics.drained:
         return f"All input has been read. If no more has arrived since, the results will not change {UNLESS}."
     return (

@@ -16,7 +16,7 @@ CONNECTOR = Connector(
     source_options={
         "path": Option(
             "File",
-            "A file, a folder, a pattern such as `core/logs/*.csv`, or an address such as `s3://bucket/day`.",
+            "A file, a folder, a pattern such as `logs/*.csv`, or an address such as `s3://bucket/day`.",
         ),
         "follow": Option("Keep reading new lines and files", "Otherwise the source ends with the last file."),
     },

@@ -45,22 +45,24 @@ class Deployer:
 
     def deploy(self, order: DeployOrder, read_script: ReadScript) -> dict[str, Any]:
         """What `submit --json` prints, and the `version` of the file. That is saved if the cluster accepts the flow."""
-        if order.dry_run:
-            return self._deploy(order, read_script)
-        self._last[order.name] = begun = LastDeploy(order.text)
+        begun = LastDeploy(order.text)
+        if not order.dry_run:
+            self._last[order.name] = begun
         problem, version = None, ""
         try:
-            document = self._deploy(order, read_script)
-            version = document.get("version", "")
+            document, failure = self._deploy(order, read_script)
+            version = document.get("version", "")  # the file is also saved if the accepted flow then fails
+            if failure is not None:
+                raise failure
             return document
         except RainbandError as error:
             problem = problem_of(error)
             raise
         finally:
-            if self._last[order.name] is begun:  # or a newer order waits for its turn
+            if self._last.get(order.name) is begun:  # or a newer order waits for its turn
                 self._last[order.name] = LastDeploy(order.text, SystemClock().wall(), problem, version)
 
-    def _deploy(self, order: DeployOrder, read_script: ReadScript) -> dict[str, Any]:
+    def _deploy(self, order: DeployOrder, read_script: ReadScript) -> tuple[dict[str, Any], RainbandError | None]:
         file = self.folder.file(order.name)
         self.folder.check_modules(order.text)
         with self._lock:
@@ -73,9 +75,7 @@ class Deployer:
             if document is not None and not order.dry_run:
                 self.names.record(order.name, topology)
                 document["version"] = self.folder.save(order.name, order.text, before, order.overwrite).version
-        if error is not None:
-            raise error
-        return document or {}
+        return document or {}, error
 
     def _submit(
         self, file: str, topology: str, order: DeployOrder

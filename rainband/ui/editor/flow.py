@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 from functools import cached_property, lru_cache
 from itertools import dropwhile, pairwise
@@ -59,6 +59,7 @@ class Step:
     statements: list[Statement]
     functions: frozenset[str]
     readers: list[Step] = field(default_factory=list)
+    stays_sql: bool = False
 
     @property
     def first(self) -> Statement:
@@ -90,7 +91,8 @@ class Step:
         """Its kind and its values. A table that fits no form has the value `definition`."""
         if self.is_view:
             names = [token for token in references(self.first) if token.text != MISSING]
-            if len(names) > len(self.first.reads):  # a form offers only steps that exist, so it would hide the typo
+            # A form offers only steps that exist, so it would hide a typo.
+            if self.stays_sql or len(names) > len(self.first.reads):
                 return "sql", {"query": source_of(self.first.query)}
             return read_view(self.first.query, self.functions)
         side = "sink" if self.is_sink else "source"
@@ -103,9 +105,12 @@ class Step:
 
 
 class Flow:
-    """`steps` are by name, in the order of the text. `functions` are the statements that declare one, by its name."""
+    """`steps` are by name, in the order of the text. `functions` are the statements that declare one, by its name.
 
-    def __init__(self, text: str) -> None:
+    The views in `sql_steps` are steps of SQL, even if their queries fit a form.
+    """
+
+    def __init__(self, text: str, sql_steps: Collection[str] = ()) -> None:
         self.text = text
         self.newline = found[0] if (found := NEWLINE.search(text)) else "\n"
         self.statements = list(_statements(text))
@@ -122,6 +127,7 @@ class Flow:
                 statement.step.statements.append(statement)
             elif statement.kind in ("table", "view", "select"):
                 statement.step = Step(self._unused(name), [statement], frozenset(self.functions))
+                statement.step.stays_sql = name in sql_steps
                 self.steps[statement.step.name] = statement.step
                 known |= {name.lower(): statement.step} if statement.name else {}
         for step in self.steps.values():

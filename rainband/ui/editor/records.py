@@ -44,11 +44,15 @@ class StartOrder(Order, frozen=True):
 
 
 class EditOrder(Order, frozen=True):
-    """The `text` of the flow `name`, and the `edit` to make. Without one, the text is only read. Nothing is saved."""
+    """The `text` of the flow `name`, and the `edit` to make. Without one, the text is only read. Nothing is saved.
+
+    The views in `sql_steps` keep the form of SQL, even if their queries fit another.
+    """
 
     text: str
     name: str = "flow"
     edit: Type | Fill | Add | Connect | Rename | Delete | None = None
+    sql_steps: tuple[str, ...] = ()
 
 
 class PreviewOrder(Order, frozen=True):
@@ -56,7 +60,7 @@ class PreviewOrder(Order, frozen=True):
 
     With `keep_samples`, what was read for an earlier preview is used again. With `as_text`, all values are text.
     `parameters` has the value of each `$name` in the text. If it `checks_tables`, it connects to the databases of the
-    sinks, and compares their tables.
+    sinks, and compares their tables. `sql_steps` is as for an edit.
     """
 
     text: str
@@ -66,6 +70,7 @@ class PreviewOrder(Order, frozen=True):
     as_text: bool = False
     checks_tables: bool = False
     parameters: dict[str, str] = {}
+    sql_steps: tuple[str, ...] = ()
 
 
 class DeployOrder(Order, frozen=True):

@@ -19,7 +19,7 @@ from rainband.ui.app import Extension
 from rainband.ui.cluster_view import ClusterView
 from rainband.ui.editor import starters
 from rainband.ui.editor.deploys import Deployer
-from rainband.ui.editor.edits import Add
+from rainband.ui.editor.edits import Add, Rename
 from rainband.ui.editor.flow import Flow, Step
 from rainband.ui.editor.folder import Folder
 from rainband.ui.editor.forms.connector_forms import connector_forms
@@ -48,6 +48,7 @@ from rainband.ui.endpoints import Endpoint, Question
 from rainband.ui.questions import Nothing
 
 BODY_BYTES_MAX = 8 << 20
+UNAUDITED = ("samples", "edit", "sql_steps")
 MENU = ("filter", "compute", "split", "window", "total", "top", "join", "lookup", "merge", "python", "sql")
 NEW_FUNCTION = """\
 def {name}(value: {kind}) -> {kind}:
@@ -145,8 +146,9 @@ class Editor:
             stem = str(self.folder.file(order.name).with_suffix(""))
             edit = msgspec.structs.replace(edit, module=_module_of(order.name), stem=stem)
         if edit is not None:
-            text, chosen = edit.apply(Flow(text))
-        flow = Flow(text)
+            text, chosen = edit.apply(Flow(text, order.sql_steps))
+        is_renamed = isinstance(edit, Rename) and edit.step in order.sql_steps
+        flow = Flow(text, (*order.sql_steps, chosen) if is_renamed else order.sql_steps)
         if isinstance(edit, Add) and edit.kind == "python":
             values = flow.steps[chosen].form[1]
             is_number = any(one.family == "number" and one.path in values["arguments"] for one in edit.columns)
@@ -179,7 +181,7 @@ def _route(
 
 def _for_audit(order: msgspec.Struct) -> object:
     """Texts, samples and the values of parameters may be private. A checksum says which text it was."""
-    fields = {name: value for name, value in msgspec.structs.asdict(order).items() if name not in ("samples", "edit")}
+    fields = {name: value for name, value in msgspec.structs.asdict(order).items() if name not in UNAUDITED}
     if "text" in fields:
         fields["sha256"] = sha256(fields.pop("text").encode()).hexdigest()
     if "parameters" in fields:

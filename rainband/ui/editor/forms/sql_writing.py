@@ -11,7 +11,11 @@ from rainband.sql.syntax import Streaming, quote
 from rainband.ui.editor.lexing import CLAUSES, Tokens, is_path, match, tokens_of
 
 MISSING = '"?"'  # stands for an input or a column that is not chosen yet
-NUMBER = re.compile(r"-?(0|[1-9]\d*)(\.\d+)?", re.ASCII)
+NUMBER = re.compile(
+    r"(?P<sign>[-+\N{MINUS SIGN}]?)\s*(?=\.?[0-9])(?P<whole>[0-9]+(_[0-9]+)*)?(\.(?P<fraction>[0-9]*))?"
+    r"(?P<exponent>[eE][-+]?[0-9]+)?"
+)
+NUMBER_FIX = "Enter only digits and a decimal point, such as 0.5"
 DURATION = re.compile(r"(\d+) *((?:millisecond|second|minute|hour|day)s?)", re.IGNORECASE | re.ASCII)
 
 
@@ -60,11 +64,33 @@ def is_parameter(value: str) -> bool:
     return [token.kind for token in tokens_of(value)] == ["parameter"] and tokens_of(value)[0].text == value
 
 
+def is_cast_parameter(value: str) -> bool:
+    """Whether a field holds a `$name` with a type, as in `$rate::INT`."""
+    name, cast, kind = value.partition("::")
+    return is_parameter(name.strip()) and bool(cast and re.fullmatch(r"\s*[A-Za-z]+(\([0-9, ]+\))?\s*", kind))
+
+
+def write_number(value: str) -> str:
+    """Return the SQL for a number in any usual spelling, such as `.5`, `+5` or `1e3`, or "" for other text."""
+    if not (found := NUMBER.fullmatch(value.strip())):
+        return ""
+    sign = "" if found["sign"] in ("", "+") else "-"
+    whole = (found["whole"] or "").replace("_", "").lstrip("0") or "0"
+    fraction = f".{found['fraction']}" if found["fraction"] else ""
+    return f"{sign}{whole}{fraction}{found['exponent'] or ''}"
+
+
+def guess_number(value: str) -> str:
+    """Return the same for a field that also takes text. There, `007`, `+4930` and `1e5` are taken for codes."""
+    is_plain = "." in value or re.fullmatch(r"-?(0|[1-9][0-9]*)", value.strip())
+    return write_number(value) if is_plain and not re.match(r"\s*0[0-9]", value) else ""
+
+
 def number_of(value: str, what: str) -> str:
     """Raises UsageError."""
-    if not NUMBER.fullmatch(value.strip()):
-        raise UsageError(f"{what} is {value!r:.60}", "Enter a number")
-    return value.strip()
+    if not (number := write_number(value)):
+        raise UsageError(f"{what} is {value!r:.60}", NUMBER_FIX)
+    return number
 
 
 def interval_of(duration: str, what: str) -> str:

@@ -15,15 +15,18 @@ from rainband.sql.syntax import unique
 from rainband.ui.editor.forms.fields import Column, Field, Form, Values
 from rainband.ui.editor.forms.sql_writing import (
     MISSING,
-    NUMBER,
+    NUMBER_FIX,
     column_of,
     duration_in,
+    guess_number,
     interval_of,
+    is_cast_parameter,
     is_parameter,
     name_in,
     name_of,
     path_in,
     text_of,
+    write_number,
 )
 from rainband.ui.editor.lexing import (
     Tokens,
@@ -51,6 +54,7 @@ TESTS = {
     EMPTY: "{column} IS NULL",
     NOT_EMPTY: "{column} IS NOT NULL",
 }
+TEXT_TESTS = ("contains", "does not contain", "starts with")
 COUNT = "count of rows"
 AGGREGATES = {
     COUNT: "count(*)",
@@ -130,13 +134,25 @@ def _write_condition(row: Values, is_alone: bool) -> str:
         return f"({sql})" if is_compound and not is_alone else sql
     if not (row.get("column") or value):
         return ""
-    family = row.get("family", "") if test != "starts with" else "text"
-    is_bare = (
-        family in ("", "number") if NUMBER.fullmatch(value) else value in ("true", "false") and family in ("", "flag")
-    )
-    is_bare |= is_parameter(value)
-    sql = value if is_bare else text_of(value) if value or row.get("_is_blank") else MISSING
-    return _chosen(TESTS, test).format(column=column_of(row.get("column", "")), value=sql)
+    pattern = _chosen(TESTS, test)
+    sql = _write_value(row, test) if "{value}" in pattern else ""
+    return pattern.format(column=column_of(row.get("column", "")), value=sql)
+
+
+def _write_value(row: Values, test: str) -> str:
+    """A column of numbers is never compared with text, because SQL would round that to the column's type."""
+    value, family = row.get("value", ""), row.get("family", "") if test != "starts with" else "text"
+    if is_parameter(value.strip()) or is_cast_parameter(value):
+        return value.strip()
+    if family == "number" and test not in TEXT_TESTS:
+        if not (number := write_number(value)) and value.strip():
+            raise UsageError(f"the column {row.get('column')} is a number, but {value!r:.60} is not", NUMBER_FIX)
+        return number or MISSING
+    if family in ("", "number") and (number := guess_number(value)):
+        return number
+    if family in ("", "flag") and value in ("true", "false"):
+        return value
+    return text_of(value) if value or row.get("_is_blank") else MISSING
 
 
 def _read_condition(tokens: Tokens) -> Values:
@@ -146,6 +162,8 @@ def _read_condition(tokens: Tokens) -> Values:
             is_text = len(value) == 1 and value[0].kind == "string"
             row = {"column": path_in(found["column"]), "test": test, "family": "text" * is_text}
             row["value"] = value[0].value if is_text else source_of(value).replace(MISSING, "")
+            if not is_text and write_number(row["value"]) != guess_number(row["value"]):
+                row["family"] = "number"  # only a number is written as 1e3 without quotes
             row |= {"_is_blank": "yes"} if is_text and not row["value"] else {}
             if say_the_same(tokens, tokens_of(_write_condition(row, True))):
                 return row
@@ -340,9 +358,9 @@ def _about_groups(values: Values, *per: str) -> str:
 def _write_top(values: Values) -> str:
     per = f"PARTITION BY {', '.join(map(column_of, values['per']))} " * bool(values["per"])
     order = column_of(values["column"]) + " DESC" * (values["order"] != "lowest")
-    count = values["count"].strip()
+    count = write_number(values["count"])
     if not re.fullmatch(r"[1-9][0-9]*", count):
-        raise UsageError(f"the number of rows is {count!r:.60}", "Enter a whole number, 1 or more")
+        raise UsageError(f"the number of rows is {values['count']!r:.60}", "Enter a whole number, 1 or more")
     rank = f"QUALIFY row_number() OVER ({per}ORDER BY {order}) <= {count}"
     return _select(["*"], name_of(values["input"]), rank)
 

@@ -13,10 +13,11 @@ from rainband.errors.passwords import without_passwords
 from rainband.ui.editor.forms.connector_forms import OPTION, connector_forms
 from rainband.ui.editor.forms.fields import Values
 from rainband.ui.editor.forms.sql_writing import (
-    NUMBER,
     column_of,
     duration_in,
+    guess_number,
     interval_of,
+    is_cast_parameter,
     is_parameter,
     name_in,
     name_of,
@@ -123,7 +124,9 @@ def _shown(value: Tokens) -> str:
         return ", ".join(map(_shown, filter(None, split(value[1:-1]))))
     if value[0].text == "{":
         return "\n".join([f"{pair[0].value}={_shown(pair[2:])}" for pair in split(value[1:-1]) if len(pair) > 2])
-    return value[0].value if len(value) == 1 and value[0].kind in ("string", "parameter") else source_of(value).lower()
+    if value[0].kind == "parameter":
+        return source_of(value)
+    return value[0].value if len(value) == 1 and value[0].kind == "string" else source_of(value).lower()
 
 
 def _constant(name: str, value: str, kind: str) -> str:
@@ -131,9 +134,9 @@ def _constant(name: str, value: str, kind: str) -> str:
     if without_passwords(value) != value or any(equals and CREDENTIAL.search(key) for key, equals, _ in pairs):
         fix = "Put the whole value into a secret, and enter its name under secret"
         raise UsageError(f"the option {name} contains a password, which must not go into the file", fix)
-    if is_parameter(value):
-        return value
-    if kind == "number" or (kind == "text_or_number" and NUMBER.fullmatch(value.strip())):
+    if is_parameter(value.strip()) or is_cast_parameter(value):
+        return value.strip()
+    if kind == "number" or (kind == "text_or_number" and guess_number(value)):
         return number_of(value, name)
     if kind == "flag":
         return "true" if value == "true" else "false"
@@ -147,4 +150,4 @@ def _constant(name: str, value: str, kind: str) -> str:
 
 
 def _plain(value: str) -> str:
-    return value if NUMBER.fullmatch(value) or value in ("true", "false") else text_of(value)
+    return value if value in ("true", "false") else guess_number(value) or text_of(value)

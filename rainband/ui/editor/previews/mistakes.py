@@ -4,20 +4,19 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from pathlib import Path
+from decimal import Decimal
 from typing import NamedTuple
 
-from rainband.connectors.registry import usable_connector
 from rainband.sql.syntax import QueryRefused, parse
 from rainband.ui.editor.flow import Step
 from rainband.ui.editor.forms.connector_forms import OPTION
 from rainband.ui.editor.forms.fields import Column, Field, Values
-from rainband.ui.editor.forms.sql_writing import DURATION, NUMBER, is_parameter, name_of
-from rainband.ui.editor.forms.step_forms import ANY_SQL, EMPTY, KINDS, NOT_EMPTY
-from rainband.ui.editor.lexing import match, split
+from rainband.ui.editor.forms.sql_writing import DURATION, NUMBER_FIX, is_parameter, name_of, write_number
+from rainband.ui.editor.forms.step_forms import ANY_SQL, EMPTY, KINDS, NOT_EMPTY, TEXT_TESTS
+from rainband.ui.editor.lexing import match, split, tokens_of
+from rainband.ui.editor.previews.places import find_embedded_parameter
 
 FAMILIES = {"number": "a number", "time": "a time", "text": "text", "flag": "true or false", "list": "a list"}
-TEXT_TESTS = ("contains", "does not contain", "starts with")
 # The field that a mistake is in, if nothing says otherwise.
 MAIN_FIELDS = {
     "filter": "conditions",
@@ -31,6 +30,7 @@ MAIN_FIELDS = {
     "compute": "columns",
     "sql": "query",
 }
+MILLISECONDS = {"millisecond": 1, "second": 1000, "minute": 60_000, "hour": 3_600_000, "day": 86_400_000}
 WRONG_TYPES = re.compile(r"No function matches the given name and argument types '(.+?)\((.*)\)'")
 CONVERT = "Convert a value first, as in `price::DOUBLE` or `id::TEXT`, or change the column's type in its source"
 
@@ -52,8 +52,10 @@ class Mistake(NamedTuple):
 def find_silent_mistake(step: Step, inputs: Inputs) -> Mistake | None:
     """Return a mistake with which the step's preview would run, although the deployed step would not do as told."""
     kind, values = step.form
-    if kind in ("source", "sink"):
-        return _check_address(step, values)
+    if kind == "filter":
+        columns = {column.path: column for column in inputs.get(values["input"].lower(), ())}
+        mistakes = [_check_rounding(row, columns.get(row["column"])) for row in values["conditions"]]
+        return next(filter(None, mistakes), None)
     if kind not in ("compute", "split", "python"):
         return None
     existing = values.get("keep") or [column.path for column in inputs.get(values["input"].lower(), ())]
@@ -90,8 +92,12 @@ def explain_failure(step: Step, inputs: Inputs, offset: int, message: str, fix: 
     """Reword the `message` and the `fix` with which a step has failed, at an `offset` in the flow's text."""
     kind, values = step.form
     if kind in ("source", "sink"):
-        return Mistake(_find_table_field(step, offset, message), message, fix or "Correct it in the step's form")
-    if mistake := next(_check_view(kind, values, inputs), None):
+        field = _find_table_field(step, offset, message)
+        if field == "columns" and "field '" in message:
+            fix = "Choose a type that fits its values, such as TEXT"
+        fix = find_embedded_parameter(step, field.removeprefix(OPTION)) or fix
+        return Mistake(field, message, fix or "Correct it in the step's form")
+    if mistake := _find_unquoted_column(step, inputs) or next(_check_view(kind, values, inputs), None):
         return mistake
     if wrong_types := WRONG_TYPES.match(message):
         types = wrong_types[2].replace("STRING_LITERAL", "VARCHAR").replace("_LITERAL", "")
@@ -121,20 +127,6 @@ def _list_entries(field: Field, values: Values) -> Iterator[tuple[Field, str]]:
         yield field, values.get(field.name, "")
 
 
-def _check_address(step: Step, values: Values) -> Mistake | None:
-    """A preview never connects to a sink, and a worker would fail again and again."""
-    connector = usable_connector(step.connector)
-    written = step.options.get("url", ())
-    is_constant = len(written) == 1 and written[0].kind == "string"
-    if not (connector and connector.is_database and is_constant) or "://" in written[0].value:
-        return None
-    field = f"{OPTION}url" if f"{OPTION}url" in values else "definition"
-    if step.connector == "sqlite":
-        path = Path(written[0].value.removeprefix("sqlite:")).absolute()
-        return Mistake(field, "this is not the address of a SQLite file", f"Enter `sqlite:///{path}`")
-    return Mistake(field, "this is not the address of a database", "Enter one such as `postgresql://ann@host/shop`")
-
-
 def _find_table_field(step: Step, offset: int, message: str) -> str:
     """The columns if the message names one, or else the option whose value is in the message or at the offset."""
     values = step.form[1]
@@ -143,7 +135,8 @@ def _find_table_field(step: Step, offset: int, message: str) -> str:
     if offset > step.first.end:
         return "query" if "query" in values else ""
     names = [row["name"] for row in values.get("columns", ())]
-    if "column" in message and any(re.search(rf"(?<![\w./]){re.escape(name)}(?![\w./])", message) for name in names):
+    is_about_column = "column" in message or "field '" in message
+    if is_about_column and any(re.search(rf"(?<![\w./]){re.escape(name)}(?![\w./])", message) for name in names):
         return "columns"
     options = {name: tokens for name, tokens in step.options.items() if name != "connector"}
     for name, tokens in options.items():
@@ -194,6 +187,39 @@ def _check_lengths(values: Values) -> Iterator[Mistake]:
     for field, what in lengths.items():
         if (duration := DURATION.fullmatch(values[field])) and not int(duration[1]):
             yield Mistake(field, f"the {what} of the window is 0", "Enter a whole number above 0")
+    if "step" in lengths and _count_milliseconds(values["size"]) % (_count_milliseconds(values["step"]) or 1):
+        problem = f"the length of the window, {values['size']}, is not a multiple of its step, {values['step']}"
+        yield Mistake("step", problem, "Change the length or the step, so that the one divides evenly by the other")
+
+
+def _count_milliseconds(duration: str) -> int:
+    found = DURATION.fullmatch(duration)
+    return int(found[1]) * MILLISECONDS[found[2].lower().removesuffix("s")] if found else 0
+
+
+def _check_rounding(row: Values, column: Column | None) -> Mistake | None:
+    """SQL converts a number in quotes to the type of the column, so `qty > '0.5'` would mean `qty > 1`."""
+    if column is None or column.family != "number" or column.type in ("DOUBLE", "FLOAT") or row.get("family") != "text":
+        return None
+    scale = re.search(r",\s*(\d+)\)", column.type)
+    number = write_number(row["value"]) if row["test"] not in TEXT_TESTS else ""
+    if not number or -int(Decimal(number).normalize().as_tuple().exponent) <= (int(scale[1]) if scale else 0):
+        return None
+    problem = f"the value {row['value']!r:.60} is text, which would be rounded to the type of {column.path}"
+    return Mistake("conditions", problem, f"Enter {number} again, or remove its quotes in the SQL")
+
+
+def _find_unquoted_column(step: Step, inputs: Inputs) -> Mistake | None:
+    """Return the mistake of a query that has the name of a column, such as `Unit Price`, without its quotes."""
+    bare = [token for token in step.first.query if token.kind not in ("quoted", "string")]
+    text = "".join([" " * bool(token.gap) + token.text for token in bare])
+    paths = {tokens_of(column.path)[-1].value: column.path for columns in inputs.values() for column in columns}
+    for name, path in paths.items():
+        # Such a name may also be a valid formula, as `count(*)` is, or `a-b` beside the columns a and b.
+        is_formula = re.match(r"\w+\(", name) or paths.keys() >= set(re.findall(r"\w+", name))
+        if not is_formula and re.search(rf"(?<!\w){re.escape(name)}(?!\w)", text, re.IGNORECASE):
+            return Mistake(_main_field(step), f"the column {name} needs double quotes", f"Write `{path}`")
+    return None
 
 
 def _check_condition(row: Values, family: str | None) -> Iterator[Mistake]:
@@ -206,8 +232,8 @@ def _check_condition(row: Values, family: str | None) -> Iterator[Mistake]:
             yield Mistake("conditions", problem, 'Choose another test, such as "is", or another column')
         return
     problem = f"the column {column} is {FAMILIES[family]}, but {value!r:.60} is not"
-    if family == "number" and not NUMBER.fullmatch(value) and row["family"] == "text":
-        yield Mistake("conditions", problem, "Enter only digits and a decimal point, such as 0.5")
+    if family == "number" and not write_number(value) and row["family"] == "text":
+        yield Mistake("conditions", problem, NUMBER_FIX)
     if family == "time" and not re.match(r"\d{4}-\d\d?-\d\d?", value):
         yield Mistake("conditions", problem, "Enter a time such as 2025-06-02 09:00")
 

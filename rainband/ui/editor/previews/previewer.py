@@ -26,6 +26,7 @@ from rainband.ui.editor.forms.sql_writing import MISSING
 from rainband.ui.editor.lexing import NEWLINE, source_of
 from rainband.ui.editor.previews.joins import Comparisons
 from rainband.ui.editor.previews.mistakes import Inputs, Mistake, explain_failure, find_blank, find_silent_mistake
+from rainband.ui.editor.previews.places import check_address, describe_output
 from rainband.ui.editor.previews.preview_rows import shown
 from rainband.ui.editor.previews.sample_script import Memory, SampleScript, key_of
 from rainband.ui.editor.previews.samples import (
@@ -145,9 +146,9 @@ class Trial:
             return msgspec.structs.replace(found, error=self._error(error, statement), **marks, **self._guess(step))
         if rejection := self._find_rejection(statement, step):
             return msgspec.structs.replace(found, error=rejection, **self._guess(step))
-        about_key = self._about_key(step)
-        about_sample = "" if about_key else next((one.note for one in self.results.get(step, []) if one.note), "")
-        note = about_key or about_sample
+        about_sink = " ".join(filter(None, [self._about_key(step), describe_output(step, self.order.parameters)]))
+        about_sample = "" if about_sink else next((one.note for one in self.results.get(step, []) if one.note), "")
+        note = about_sink or about_sample
         return msgspec.structs.replace(found, note=note, note_is_about_sample=bool(about_sample), **self._guess(step))
 
     def _find_rejection(self, statement: Statement, step: Step) -> StepError | None:
@@ -207,6 +208,11 @@ class Trial:
         if field and step.name.lower() not in self.pasted:
             problem = f"the option {field.name.removeprefix(OPTION)} is missing"
             raise Unfinished(Mistake(field.name, problem, f"Fill in {field.label} in the step's form"))
+        try:
+            check_address(step, self.order.parameters)
+        except UsageError as error:
+            address_field = "definition" if "definition" in step.form[1] else f"{OPTION}url"
+            raise InForm(Mistake(address_field, error.message, error.fix)) from None
         if mistake := find_silent_mistake(step, self._inputs_of(step)):
             raise InForm(mistake)
 
@@ -338,7 +344,7 @@ class Previewer:
         self.memory = Memory()
 
     def steps(self, order: PreviewOrder) -> Iterator[Progress]:
-        flow = Flow(NEWLINE.sub("\n", order.text.removeprefix("\ufeff")))
+        flow = Flow(NEWLINE.sub("\n", order.text.removeprefix("\ufeff")), order.sql_steps)
         self.memory.turn(order.keep_samples)
         trial = Trial(flow, order, self.memory, self.secrets, frozenset())
         yield from trial.steps()

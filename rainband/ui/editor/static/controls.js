@@ -2,7 +2,7 @@
 
 import { h } from "./dom.js";
 
-const UNITS = ["second", "minute", "hour", "day"];
+const UNITS = ["millisecond", "second", "minute", "hour", "day"];
 const PLAIN = { autocomplete: "off", spellcheck: "false" };
 
 export const button = (text, onclick, more) => h("button", { type: "button", onclick, ...more }, text);
@@ -75,11 +75,13 @@ const CONTROLS = {
   },
   columns: (field, value, set, around) => chips(field, value, set, [...field.choices, ...around.columns(field).map((column) => column.path)], unquoted),
   duration(field, value, set) {
-    const [amount, written = "second"] = (value || "").split(" ");
-    const unit = written.replace(/s$/, "");
+    const [, amount = "", unit] = /^(.*) (\w+?)s?$/.exec(value) ?? [];
     const joined = (number, name) => number.trim() && `${number.trim()} ${name}${number.trim() === "1" ? "" : "s"}`;
-    return h("div", { class: "pair" }, h("input", { ...typed(field, amount, (number, isTyping) => set(joined(number, unit), isTyping)), inputmode: "numeric" }),
-      select({ name: `${field.name} unit`, label: `${field.label}: unit` }, unit, (name) => set(joined(amount || "1", name)), UNITS, (name) => `${name}s`));
+    // A value without an amount has no unit either. Then the list keeps the one that it shows.
+    const enter = (isTyping) => ({ target }) => set(joined(target.value, target.nextSibling.value), isTyping);
+    return h("div", { class: "pair" }, h("input", { ...typed(field, amount, set), oninput: enter(true), onchange: enter(false), inputmode: "numeric" }),
+      h("select", { name: `${field.name} unit`, "aria-label": `${field.label}: unit`, paint: (list) => { if (unit) list.value = unit; }, onchange: ({ target }) => set(joined(amount || "1", target.value)) },
+        UNITS.map((name) => h("option", { key: name, value: name, selected: name === "second" }, `${name}s`))));
   },
   rows(field, given, set, around) {
     const blank = Object.fromEntries(field.fields.map((one) => [one.name, one.kind === "choice" ? one.choices[0] : ""]));

@@ -5,12 +5,13 @@ import { h } from "./dom.js";
 import { call } from "./flows.js";
 import { Handover, review } from "./panels/handover.js";
 import { cureOf } from "./panels/health.js";
-import { describeKill } from "./killed.js";
+import { describeKill, isNotFound } from "./killed.js";
 import { ask, poll, Stream } from "./live.js";
 import { blockingMistakes, mistakeView } from "./mistakes.js";
 import { isFinished, linkOf, problem, status, verdict, words } from "./words.js";
 
 const OWNS = "option.owns_table";
+const ADD_SINK = "Add one after the last step. For a live table or chart, use SQLite, which needs no server.";
 
 const quoteForShell = (word) => (/^[\w.=/-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
 
@@ -37,6 +38,11 @@ export class Deploy {
     return this.stream?.problem || this.isDeploying ? null : this.stream?.now;
   }
 
+  /** Why the statistics of a flow that should run are missing, if they are. */
+  get outage() {
+    return !isNotFound(this.stream?.problem) && this.stream?.problem;
+  }
+
   get path() {
     return `/api/topologies/${encodeURIComponent(this.page.draft.topology)}`;
   }
@@ -56,7 +62,7 @@ export class Deploy {
   status() {
     const { now } = this;
     const { found, failed, version } = this.page.running;
-    if (!now) return h("span", { class: "status" }, this.isDeploying ? "deploying" : failed ? "unknown" : !found || version ? "…" : "not running");
+    if (!now) return h("span", { class: "status" }, this.isDeploying ? "deploying" : failed || this.outage ? "unknown" : !found || version ? "…" : "not running");
     const isStopped = now.status === "INACTIVE";
     return [!(isStopped && now.health.verdict === "healthy") && verdict(now.health), isStopped ? h("span", { class: "status inactive" }, "stopped") : (now.status !== "ACTIVE" || isFinished(now)) && status(now)];
   }
@@ -113,11 +119,19 @@ export class Deploy {
   async submit(order, asked) {
     const { page } = this;
     this.isSending = true;
-    try {
-      const { version } = await call("deploy", order);
+    const noteSaved = async (version) => {
       page.draft.file = { name: order.name, text: order.text, version };
       for (const edit of emptyingEdits(asked)) await page.draft.edit(edit);
       page.draft.inputs.forgetApplied();
+    };
+    try {
+      await noteSaved((await call("deploy", order)).version);
+    } catch (error) {
+      // A flow that fails after the cluster has accepted it has been saved.
+      await page.running.look();
+      const last = page.running.found?.last_deploy;
+      if (last?.file_version && last.text === order.text) await noteSaved(last.file_version);
+      throw error;
     } finally {
       await page.running.look();
       this.isSending = false;
@@ -201,8 +215,11 @@ export class Deploy {
       found && !failed && [!busy && !found.refused && h("p", { key: "accepted" }, `The cluster would accept this flow. ${replaces ? "Replace" : "Deploy"} saves ${page.name}.sql and ${does}.`), this.warnings(), review(found), asked.killed && !replaces && h("p", { key: "killed" }, describeKill(asked.killed)),
         now ? handover.view(found, now, !!busy) : found.components.filter((one) => one.result === "refused").map(({ why, fix }) => h("div", null, problem({ message: why, fix }))),
         startsOver(asked) && this.emptying()],
-      failed && problem(isUnused ? { message: "this flow has no sink", fix: "Add one after the last step. For a live table or chart, use SQLite, which needs no server." } : failed),
-      h("details", { key: "command" }, h("summary", null, "In a terminal"), "In the flows folder: ", h("code", null, `rainband submit ${file}${name}${replaces ? " --replace" : ""}${handover.options}${values && ` --${values}`}`)),
+      isUnused && values ? h("p", { key: "unused", role: "status" }, `Previews now use these values. To deploy, the flow needs a sink. ${ADD_SINK}`)
+        : failed && problem(isUnused ? { message: "this flow has no sink", fix: ADD_SINK } : failed),
+      h("details", { key: "command" }, h("summary", null, "In a terminal"),
+        emptyingEdits(asked).map(({ step }) => h("p", null, "To empty the table first, add ", h("code", null, "owns_table = true"), ` to the options of ${step} in ${page.name}.sql.`)),
+        "In the flows folder: ", h("code", null, `rainband submit ${file}${name}${replaces ? " --replace" : ""}${handover.options}${values && ` --${values}`}`)),
       h("footer", { key: "footer" }, h("button", { key: "cancel", type: "button", onclick: (event) => event.target.closest("dialog").close() }, this.isSending ? "Close" : "Cancel"),
         failed?.code === "file_changed" && h("button", { type: "button", class: "danger", onclick: () => { asked.overwrite = true; this.request(true); } }, "Overwrite the file"),
         h("button", { key: "sure", type: "button", class: "sure", disabled: !!busy || !!failed || !found || found.refused, onclick: () => this.request(false) }, replaces ? "Replace" : "Deploy")));

@@ -1,19 +1,19 @@
 // The text of one flow while it is edited: its steps, its history and its preview. The server makes every edit.
 
-import { call } from "./flows.js";
+import { call, drafts } from "./flows.js";
 import { Inputs, NAME } from "./inputs.js";
 import { hasForm } from "./mistakes.js";
 
 export const SHOWN_ROWS = 200;
-const unsaved = new Map(); // by name, so that a visit to another page loses nothing
 
-addEventListener("beforeunload", (event) => { if ([...unsaved.values()].some((draft) => draft.isChanged)) event.preventDefault(); });
+addEventListener("beforeunload", (event) => { if ([...drafts.values()].some((draft) => draft.isChanged)) event.preventDefault(); });
 
 export class Draft {
-  /** The draft with unsaved changes, or else a new one. */
+  /** The draft with unsaved changes, or else a new one, which takes over what no file holds. */
   static of(name, draw) {
-    if (!unsaved.get(name)?.isChanged) unsaved.set(name, new Draft(name));
-    return Object.assign(unsaved.get(name), { draw });
+    const { isChanged, entered = new Map(), samples = {} } = drafts.get(name) ?? {};
+    if (!isChanged) drafts.set(name, Object.assign(new Draft(name), { entered, samples }));
+    return Object.assign(drafts.get(name), { draw });
   }
 
   constructor(name) {
@@ -22,6 +22,7 @@ export class Draft {
     this.parameters = []; // the names of its $parameters
     this.runningValues = {}; // their values in the running version
     this.entered = new Map(); // the values that the user has chosen in place of those, which are not saved with the file
+    this.sqlSteps = new Set(); // those whose query was typed into their form, which therefore stays
     this.inputs = new Inputs();
     this.queue = Promise.resolve();
   }
@@ -73,7 +74,10 @@ export class Draft {
     const editedAt = this.inputs.sql === null ? performance.now() : this.inputs.sqlAt;
     const earlierForms = () => (isByHand ? this.inputs.unappliedForms.filter((form) => form.kind !== NAME && form.setAt < editedAt && hasForm(this, form)) : []);
     for (const form of earlierForms()) form.noteReplaced(this.step(form.step));
-    const drawn = await call("edit", { name: this.name, text, edit });
+    if (edit?.do === "fill" && this.step(edit.step)?.kind === "sql") this.sqlSteps.add(edit.step);
+    const drawn = await call("edit", { name: this.name, text, edit, sql_steps: [...this.sqlSteps] });
+    if (edit?.do === "rename" && this.sqlSteps.has(edit.step)) this.sqlSteps.add(drawn.chosen);
+    this.sqlSteps = this.sqlSteps.intersection(new Set(drawn.steps.map(({ name }) => name)));
     Object.assign(this, { text: drawn.text, steps: drawn.steps, parameters: drawn.parameters });
     for (const form of earlierForms()) form.forgetSuperseded(this.step(form.step));
     return drawn.chosen;
@@ -190,7 +194,7 @@ export class Draft {
 
   async previewAll() {
     while (this.wanted) {
-      const body = { text: this.text, samples: this.samples, parameters: this.values, rows_max: this.rowsMax, as_text: true, keep_samples: this.wanted.keep };
+      const body = { text: this.text, samples: this.samples, parameters: this.values, sql_steps: [...this.sqlSteps], rows_max: this.rowsMax, as_text: true, keep_samples: this.wanted.keep };
       this.wanted = null;
       try {
         const { steps, errors } = await call("preview", body);

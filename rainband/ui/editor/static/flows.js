@@ -6,6 +6,8 @@ import { problem, verdict } from "./words.js";
 
 export const call = (route, body = {}) => tell(`/api/flows/${route}`, body);
 
+export const drafts = new Map(); // by name, so that a visit to another page loses nothing
+
 export const linkTo = (name) => `#/flows/${encodeURIComponent(name)}`;
 
 /** The reason why a page cannot be shown. If it is the token, one can be entered. */
@@ -31,8 +33,9 @@ export class Page {
 export class FlowsPage extends Page {
   constructor(_, draw) {
     super();
-    Object.assign(this, { title: "Flows", draw, running: [] });
-    this.close = poll("/api/topologies", 3, ({ topologies }) => { this.running = topologies; draw(); }, () => {});
+    Object.assign(this, { title: "Flows", draw, running: null });
+    const show = (running, outage) => { Object.assign(this, { running, outage }); draw(); };
+    this.close = poll("/api/topologies", 3, ({ topologies }) => show(topologies), (error) => show(null, error));
     this.attempt(async () => { this.listed = await call("list"); });
   }
 
@@ -47,12 +50,15 @@ export class FlowsPage extends Page {
   }
 
   view() {
-    const { folder, flows = [], starters = [] } = this.listed ?? {};
-    return h("article", { class: "flows" }, h("h1", { tabindex: -1 }, "Flows"), this.failed && refusal(this.failed), this.listed && [
+    const { folder, flows: files = [], starters = [] } = this.listed ?? {};
+    const unsaved = [...drafts.values()].filter((draft) => draft.isChanged).map(({ name }) => name);
+    const flows = [...new Set([...files, ...unsaved])];
+    return h("article", { class: "flows" }, h("h1", { tabindex: -1 }, "Flows"), this.failed ? refusal(this.failed) : this.outage && problem(this.outage), this.listed && [
       h("p", { class: "facts" }, "A flow reads rows, transforms them step by step, and writes them somewhere. Each flow is a .sql file in ", h("code", null, folder), "."),
       flows.length > 0 && h("ul", { class: "cards" }, flows.map((name) => {
-        const running = this.running.find((one) => one.name === this.listed.topologies[name]);
-        return h("li", { key: name }, h("a", { href: linkTo(name) }, h("strong", null, name), running && running.status !== "INACTIVE" ? verdict(running.health) : h("span", null, running ? "stopped" : "not running")));
+        const running = this.running?.find((one) => one.name === this.listed.topologies[name]);
+        return h("li", { key: name }, h("a", { href: linkTo(name) }, h("strong", null, name), running && running.status !== "INACTIVE" ? verdict(running.health) : h("span", null, running ? "stopped" : this.running ? "not running" : "unknown"),
+          unsaved.includes(name) && h("span", null, "not saved")));
       })),
       h("h2", null, "Start with an empty canvas"),
       h("form", { class: "seek", onsubmit: (event) => this.create(event) },

@@ -4,7 +4,7 @@ import { button } from "./controls.js";
 import { h } from "./dom.js";
 import { call } from "./flows.js";
 import { dayAndClock } from "./format.js";
-import { tell } from "./live.js";
+import { tell, watchForSilence } from "./live.js";
 import { Rollback } from "./panels/rollback.js";
 import { linkOf, problem } from "./words.js";
 
@@ -50,7 +50,8 @@ export class Running {
     return this.looking = this.looking.then(async () => {
       if (!draft.file) return;
       this.compared = this.shown;
-      const found = await call("running", { name: draft.name, text: draft.text, parameters: Object.fromEntries(draft.entered) });
+      const answer = call("running", { name: draft.name, text: draft.text, parameters: Object.fromEntries(draft.entered) });
+      const found = await watchForSilence(answer, (error) => { this.failed = error; page.draw(); });
       if (this.isClosed) return;
       Object.assign(this, { found, failed: null });
       draft.topology = found.topology;
@@ -70,7 +71,8 @@ export class Running {
   view() {
     const { page, version } = this;
     if (!this.waiting && this.compared !== this.shown) this.look();
-    if (this.failed) return h("div", { key: "unknown" }, problem(this.failed, "Until then, the status of this flow is unknown."));
+    const failed = this.failed ?? (!page.deploy.isDeploying && page.deploy.outage);
+    if (failed) return h("div", { key: "unknown" }, problem(failed, "Until then, the status of this flow is unknown."));
     return [this.lastDeploy(), version && !page.deploy.isDeploying && this.bar(version), this.refused && h("div", { key: "refused" }, problem(this.refused))];
   }
 
