@@ -3,7 +3,7 @@
 import { h } from "./dom.js";
 import { duration } from "./format.js";
 import { poll } from "./live.js";
-import { linkOf, problem, table } from "./words.js";
+import { linkOf, problem, staleIf, table } from "./words.js";
 
 export class ClusterPage {
   constructor(_, draw) {
@@ -15,7 +15,7 @@ export class ClusterPage {
 
   view() {
     const { now, failed } = this;
-    return h("article", { class: failed && now ? "stale" : "" }, h("h1", { tabindex: -1 }, "Cluster"), failed && problem(failed), now && machines(now));
+    return h("article", { class: staleIf(failed) }, h("h1", { tabindex: -1 }, "Cluster"), failed && problem(failed), now && machines(now));
   }
 }
 

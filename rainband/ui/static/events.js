@@ -4,7 +4,7 @@ import { h } from "./dom.js";
 import { usersFirst } from "./panels/errors.js";
 import { dayAndClock, number } from "./format.js";
 import { poll } from "./live.js";
-import { problem, sentence, tabs } from "./words.js";
+import { problem, sentence, staleIf, tabs } from "./words.js";
 
 const SHOWN = 300;
 const MARKED = 100;
@@ -39,7 +39,7 @@ export class EventsPage {
   }
 
   view() {
-    return h("article", null, h("header", { class: "title" }, h("h1", { tabindex: -1 }, this.name), tabs(this.name, "events")), this.failed && problem(this.failed), this.events && this.list());
+    return h("article", { class: staleIf(this.failed) }, h("header", { class: "title" }, h("h1", { tabindex: -1 }, this.name), tabs(this.name, "events")), this.failed && problem(this.failed), this.events && this.list());
   }
 
   list() {

@@ -4,7 +4,7 @@ import { h } from "./dom.js";
 import { count, dayAndClock, number } from "./format.js";
 import { cureOf, latenessAdvice, lettersOf } from "./panels/health.js";
 import { Requested, Stream, tell } from "./live.js";
-import { labelOf, linkOf, problem, tabs, words } from "./words.js";
+import { labelOf, linkOf, problem, staleIf, tabs, words } from "./words.js";
 
 const SHOWN = 200;
 const RETRY_MS = 2000;
@@ -59,14 +59,14 @@ export class LettersPage {
     const row = (stored, error) => letter(this.name, stored, now?.components[stored.component], now?.labels, error, !late && (() => this.askToDiscard(stored)));
     const list = () => (found.groups.length ? groupList(found, row, now?.labels)
       : h("ol", { key: "letters", class: "letters" }, sorted(found.letters).map((one) => row(one, one.error))));
-    return h("article", null, h("header", { class: "title" }, h("h1", { tabindex: -1 }, this.name), tabs(this.name, "letters")),
+    return h("article", { class: staleIf(this.stream.problem) }, h("header", { class: "title" }, h("h1", { tabindex: -1 }, this.name), tabs(this.name, "letters")),
       h("div", { class: "seek" }, h("nav", { class: "tabs", "aria-label": "Kind of rows" }, kind("Dead letters", false), kind("Late rows", true)),
         h("label", null, "Component ", h("select", { onchange: choose }, h("option", { value: "" }, "all"), Object.keys(now?.components ?? {}).map((name) => h("option", { key: name, value: name }, labelOf(now.labels, name))))),
         h("label", null, "Order ", h("select", { name: "order", onchange: sort }, orders)),
         h("button", { type: "button", disabled: busy, onclick: () => { this.hasReplayed = false; this.list.request(); } }, "Refresh"),
         !late && h("button", { type: "button", class: "replay", disabled: !found?.kept, onclick: () => this.askToReplay() }, "Replay"),
         !late && h("button", { type: "button", class: "discard danger", disabled: !found?.kept, onclick: () => this.askToDiscard(null) }, "Discard all")),
-      failed && problem(failed), this.done && !late && h("p", { key: "done", class: "advice", role: "status" }, this.done), late && now && latenessAdvice(now),
+      (this.stream.problem ?? failed) && problem(this.stream.problem ?? failed), this.done && !late && h("p", { key: "done", class: "advice", role: "status" }, this.done), late && now && latenessAdvice(now),
       found && [h("p", { class: "none" }, factsOf(found, now, late, this.newest)), list()],
       this.asked && this.dialog(), this.discarding && this.discardDialog());
   }

@@ -4,18 +4,20 @@ import { Actions } from "./panels/actions.js";
 import { h } from "./dom.js";
 import { byName, dateAndClock, dayAndClock } from "./format.js";
 import { ask, poll } from "./live.js";
-import { labelOf, problem, tabs } from "./words.js";
+import { labelOf, problem, staleIf, tabs } from "./words.js";
 
 const LINES = 300;
 const PAUSE_MS = 300; // search after the user has stopped typing for this time
 
 export class LogsPage {
-  constructor({ name, part, run }, draw) {
+  /** The address has the filters, so that a reload or a link shows the same entries. */
+  constructor({ name, part, rest: [run, level, grep] }, draw) {
     this.name = name;
     this.title = `${name}: logs`;
     this.draw = draw;
     this.path = `/api/topologies/${encodeURIComponent(name)}`;
-    this.wanted = { component: part ?? "", level: "", grep: "", run: run ?? "" };
+    this.wanted = { component: part ?? "", run: run ?? "", level: level ?? "", grep: grep ?? "" };
+    this.address = location.hash;
     this.runs = new Set(run ? [run] : []);
     this.found = null;
     this.failed = null;
@@ -33,25 +35,28 @@ export class LogsPage {
   look() {
     this.stop?.();
     const query = new URLSearchParams({ lines: LINES, ...Object.fromEntries(Object.entries(this.wanted).filter(([, value]) => value)) });
-    this.stop = poll(`${this.path}/logs?${query}`, 2, (found) => this.take(found), (error) => { this.failed = error; this.draw(); });
+    const fail = (error) => { this.failed = Object.assign(error, { updatedAt: this.updatedAt }); this.draw(); }; // the entries may be from an earlier search
+    this.stop = poll(`${this.path}/logs?${query}`, 2, (found) => this.take(found), fail);
   }
 
   take(found) {
     for (const run of found.earlier_runs) this.runs.add(run);
-    Object.assign(this, { found, failed: null });
+    Object.assign(this, { found, failed: null, updatedAt: Date.now() / 1000 });
     this.draw();
   }
 
   want(field, value) {
     this.wanted[field] = value;
+    history.replaceState(null, "", `#/logs/${[this.name, ...Object.values(this.wanted)].map(encodeURIComponent).join("/")}`.replace(/\/+$/, "/"));
+    this.address = location.hash;
     clearTimeout(this.typed);
     this.typed = setTimeout(() => this.look(), PAUSE_MS);
   }
 
   view() {
-    return h("article", null, h("header", { class: "title" }, h("h1", { tabindex: -1 }, this.name), tabs(this.name, "logs")),
+    return h("article", { class: staleIf(this.failed) }, h("header", { class: "title" }, h("h1", { tabindex: -1 }, this.name), tabs(this.name, "logs")),
       h("div", { class: "seek" },
-        h("label", null, "Search ", h("input", { type: "search", oninput: (event) => this.want("grep", event.target.value) })),
+        h("label", null, "Search ", h("input", { type: "search", value: this.wanted.grep, oninput: (event) => this.want("grep", event.target.value) })),
         this.choice("Component", "component", [["", "all"], ...this.components.map((name) => [name, labelOf(this.labels, name)])]),
         this.choice("Level", "level", [["", "all"], ["INFO", "info and above"], ["WARNING", "warnings and errors"], ["ERROR", "errors"]]),
         this.runs.size > 0 && this.choice("Run", "run", [["", "latest"], ...[...this.runs].sort(byName).toReversed().map((run) => [run, describeRun(run)])]),

@@ -4,7 +4,7 @@ import { h } from "./dom.js";
 import { duration, latency, number, rate } from "./format.js";
 import { describeKill, killedStatus } from "./killed.js";
 import { poll } from "./live.js";
-import { ackTerms, linkOf, ofAllVersions, problem, status, verdict, words } from "./words.js";
+import { ackTerms, linkOf, ofAllVersions, problem, staleIf, status, verdict, words } from "./words.js";
 
 export class TopologiesPage {
   constructor(_, draw) {
@@ -25,7 +25,7 @@ export class TopologiesPage {
   }
 
   view() {
-    return h("article", { class: this.failed && this.rows ? "stale" : "" }, h("h1", { tabindex: -1 }, "Topologies"), this.failed && problem(this.failed),
+    return h("article", { class: staleIf(this.failed) }, h("h1", { tabindex: -1 }, "Topologies"), this.failed && problem(this.failed),
       this.rows?.length === 0 && nothing(), h("ul", { class: "topologies" }, (this.rows ?? []).map(row)),
       this.killed.length > 0 && h("ul", { key: "killed", class: "topologies", "aria-label": "Killed topologies" }, this.killed.map(killedRow)));
   }

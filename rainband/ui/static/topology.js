@@ -8,6 +8,7 @@ import { h } from "./dom.js";
 import { pollMarks } from "./events.js";
 import { originOf } from "./extension.js";
 import { byName, bytes, count, duration, latency, number, rate, share } from "./format.js";
+import { servedFunctions } from "./panels/functions.js";
 import { graph } from "./graph/graph.js";
 import { lettersOf, sentences, verdictOf } from "./panels/health.js";
 import { findKilled, isNotFound, killedNote, killedStatus } from "./killed.js";
@@ -18,7 +19,7 @@ import { checkpoints, timeAndState } from "./panels/state.js";
 import { asSteps, SHARED, without, withPlannedEdges, withTables } from "./graph/steps.js";
 import { Tap } from "./panels/tap.js";
 import { Trace } from "./panels/trace.js";
-import { ackTerms, bar, delayStart, labelOf, latencyTitle, linkOf, ofAllVersions, problem, status, table, tabs, verdict } from "./words.js";
+import { ackTerms, bar, delayStart, labelOf, latencyTitle, linkOf, ofAllVersions, problem, staleIf, status, table, tabs, verdict } from "./words.js";
 import { Zoom } from "./graph/zoom.js";
 
 const LIVE_S = 600;
@@ -100,7 +101,7 @@ export class TopologyPage {
     if (!reported) return failed ? problem(failed) : h("p", { class: "none" }, `Loading ${this.name} …`);
     this.follow(reported);
     const now = withPlannedEdges(reported, this.plan);
-    return h("article", { class: failed ? "stale" : "" }, failed && this.gone(failed), this.head(now), this.actions.note(), sentences(now),
+    return h("article", { class: staleIf(failed) }, failed && problem(failed), this.head(now), this.actions.note(), sentences(now),
       errorList(this.errors, this.earlierErrors, now.labels, "h2"), this.picture(now), ledger(now),
       // Below the graph, because opening the details of a component scrolls to them.
       this.width > 0 && (this.part && now.components[this.part] ? component(this, now) : this.whole(now)));
@@ -162,13 +163,9 @@ export class TopologyPage {
     this.recall = setInterval(look, 10_000);
   }
 
-  gone(failed) {
-    return problem(failed, `Last updated ${duration(Date.now() / 1000 - this.stream.at)} ago.`);
-  }
-
   head(now) {
     const workers = `${now.workers_running} of ${now.workers_wanted} workers`;
-    return h("header", { class: "title" }, h("h1", { tabindex: -1 }, now.name), !this.stream.problem && verdict(now.health), status(now),
+    return h("header", { class: "title" }, h("h1", { tabindex: -1 }, now.name), verdict(now.health), status(now),
       h("span", { class: "facts" }, `${workers}, up ${duration(now.uptime_s)}${now.restarts ? `, ${count(now.restarts, "restart")}` : ""}`), tabs(now.name, "topology"),
       this.actions.view(now, this.plan));
   }
@@ -186,14 +183,8 @@ export class TopologyPage {
           { name: ackTerms(now).pending, kind: "first", of: (point) => point.pending }, { name: "queued", kind: "waits", of: (point) => point.queued },
           ...(now.lag === null ? [] : [{ name: "source lag", kind: "second", of: (point) => point.lag }])] })),
       workerCharts(now, period),
-      this.functions(now), this.sinks(now), this.components(now), timeAndState(now, inOrder(now), this.link), checkpoints(this.checkpoints, now.checkpoints?.copies), now.probe && probe(now.probe, now.labels), workers(now), this.trace.view(now, this.link));
-  }
-
-  functions(now) {
-    const rows = inOrder(now).flatMap((name) => Object.entries(now.components[name].functions).map(([served, one]) => ({
-      key: served, cells: [served, h("a", { href: this.link(name), title: name }, labelOf(now.labels, name)), rate(one.calls_per_s), number(one.calls),
-        number(one.invalid), number(one.errors), number(one.timeouts), latency(one.latency.p50_s), latency(one.latency.p99_s)] })));
-    return table("Served functions", ["Function", "Component", ">Rate", ">Calls", ">Invalid", ">Errors", ">Timeouts", ">Latency p50", ">Latency p99"], rows);
+      servedFunctions(now, this.plan, inOrder(now), this.link),
+      this.sinks(now), this.components(now), timeAndState(now, inOrder(now), this.link), checkpoints(this.checkpoints, now.checkpoints?.copies), now.probe && probe(now.probe, now.labels), workers(now), this.trace.view(now, this.link));
   }
 
   sinks(now) {

@@ -5,7 +5,7 @@ import { dayAndClock } from "./format.js";
 import { poll } from "./live.js";
 import { Rollback } from "./panels/rollback.js";
 import { session } from "./token.js";
-import { problem, table, tabs } from "./words.js";
+import { problem, staleIf, table, tabs } from "./words.js";
 
 export class VersionsPage {
   /** `part` is the number of a version to offer a rollback to, as in "3" or "3-with-state". */
@@ -35,7 +35,7 @@ export class VersionsPage {
         h("code", null, one.code.slice(0, 12)), one.has_savepoint ? "kept" : "–",
         one.ended_at && session.canOperate ? h("button", { type: "button", onclick: () => this.ask(one) }, "Roll back") : ""],
     }));
-    return h("article", null, h("header", { class: "title" }, h("h1", { tabindex: -1 }, this.name), tabs(this.name, "versions")),
+    return h("article", { class: staleIf(this.failed) }, h("header", { class: "title" }, h("h1", { tabindex: -1 }, this.name), tabs(this.name, "versions")),
       this.failed && problem(this.failed), this.done && h("p", { key: "done", class: "advice", role: "status" }, this.done),
       table("Versions", ["Version", "Started", "Ended", "Code", "Savepoint", "Action"], rows),
       this.isKilled && h("p", { key: "killed", class: "advice" }, "This topology was killed. Roll back to its last version to continue where it stopped."),

@@ -45,7 +45,7 @@ export class Actions {
   async ask(action) {
     if (action === "rebalance") [this.freeSlots] = await Promise.all([countFreeSlots(), this.readPlan()]);
     if (action) this.remark = "";
-    Object.assign(this, { asked: action, wanted: FIRST_ORDERS[action] ?? {}, edited: new Set(), failed: null, division: null });
+    Object.assign(this, { asked: action, wanted: FIRST_ORDERS[action] ?? {}, edited: new Set(), failed: null, division: null, invalid: null });
     this.draw();
   }
 
@@ -54,9 +54,9 @@ export class Actions {
     return h("dialog", { key: "dialog", ref: (element) => this.open(element), onclose: () => this.ask(null), "aria-label": title },
       h("form", { onsubmit: (event) => this.send(event, command), oninput: (event) => this.fill(event) }, h("h2", null, title), h("p", null, text), fields,
         h("p", { class: "facts" }, "In a terminal: ", h("code", null, `rainband ${command} ${now.name}${options(this.wanted)}`)),
-        this.failed && problem(this.failed),
+        (this.invalid ?? this.failed) && problem(this.invalid ?? this.failed),
         h("footer", null, h("button", { type: "button", onclick: () => this.element.close() }, "Cancel"),
-          h("button", { class: danger ? "sure danger" : "sure", disabled: this.busy }, title))));
+          h("button", { class: danger ? "sure danger" : "sure", disabled: this.busy || !!this.invalid }, title))));
   }
 
   open(element) {
@@ -67,8 +67,9 @@ export class Actions {
   fill({ currentTarget: form, target: field }) {
     const given = new FormData(form);
     this.edited.add(field.name);
-    Object.assign(this, { failed: null, division: null });
-    this.wanted = this.asked === "loglevel" ? { level: given.get("level"), for_s: 60 * given.get("minutes") } : changes(given, this.edited);
+    Object.assign(this, { failed: null, division: null, invalid: findInvalid(form) });
+    if (this.invalid) this.wanted = FIRST_ORDERS[this.asked] ?? {};
+    else this.wanted = this.asked === "loglevel" ? { level: given.get("level"), for_s: 60 * given.get("minutes") } : changes(given, this.edited);
     if (isDividing(this.wanted)) this.preview(this.wanted.parallelism);
     this.draw();
   }
@@ -100,6 +101,14 @@ export class Actions {
 
 const FIRST_ORDERS = { loglevel: { level: "DEBUG", for_s: 600 }, accept: { accept_tables: true }, gap: { accept_gaps: true } };
 
+/** What is wrong with the first number in the `form` that its field does not allow, or null. */
+function findInvalid(form) {
+  const field = form.querySelector("input:invalid");
+  if (!field) return null;
+  const label = field.labels[0].firstChild.firstChild.data;
+  return { message: `${field.value || "this"} is not valid for ${label}`, fix: `Enter a whole number from ${field.min} to ${number(Number(field.max))}.` };
+}
+
 const suspectTables = (now) => now.health.findings.filter((finding) => finding.kind === "suspect_table");
 
 const isDividing = ({ parallelism }) => typeof parallelism === "number";
@@ -113,6 +122,8 @@ function optionsOf(wanted) {
 export const keepsState = (plan) => Object.values(plan?.components ?? {}).some((one) => one.stateful);
 
 const confirmsRows = (plan) => Object.values(plan?.components ?? {}).some((one) => one.confirms_rows);
+
+const isChangedByCalls = (plan) => Object.values(plan?.components ?? {}).some((one) => one.is_changed_by_calls);
 
 const LEVELS = ["DEBUG", "INFO", "WARNING", "ERROR"];
 
@@ -137,10 +148,11 @@ const QUESTIONS = {
   deactivate: ({ name, pending }, plan) => ({
     title: `Deactivate ${name}`,
     text: `Spouts pause, and in-flight rows${keepsState(plan) ? "" : ` (${number(pending)})`} complete. The workers keep running.`,
+    fields: isChangedByCalls(plan) && h("p", null, "Calls that change state wait until you activate it, or until they time out. Other calls are still answered."),
   }),
   kill: ({ name, pending }, plan) => ({
     title: `Kill ${name}`, danger: true,
-    text: `Spouts stop, and in-flight rows${keepsState(plan) ? "" : ` (${number(pending)})`} complete. Then the topology is removed. Nimbus keeps its last checkpoint, so you can undo this under Versions.`,
+    text: `Spouts stop, and in-flight rows${keepsState(plan) ? "" : ` (${number(pending)})`} complete. Then the topology is removed. Nimbus keeps its last checkpoint for 7 days, so you can undo this under Versions. If its sources could not rebuild that state, it stays until you drop it.`,
     fields: confirmsRows(plan) && h("p", null, "It waits while rows move, which can take minutes on a backlog."),
   }),
   rebalance: (now, plan, wanted, division, freeSlots) => ({

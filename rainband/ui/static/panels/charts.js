@@ -121,3 +121,11 @@ function rowsOf(buckets, scale) {
   }
   return rows.map((count) => count / Math.max(1, total));
 }
+
+/** The seconds that a `part` of the values in a histogram do not exceed, or 0 if it is empty. */
+export function quantileOf(buckets, part) {
+  const counts = Object.entries(buckets).map(([bucket, count]) => [Number(bucket), count]).sort(([a], [b]) => a - b);
+  let left = part * counts.reduce((sum, [, count]) => sum + count, 0);
+  const [bucket = UNMEASURED] = counts.find(([, count]) => (left -= count) <= 0) ?? [];
+  return bucket <= UNMEASURED ? 0 : GROWTH ** bucket * 2 * GROWTH / (1 + GROWTH);
+}

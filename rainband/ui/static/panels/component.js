@@ -4,6 +4,7 @@ import { chart } from "./charts.js";
 import { h } from "../dom.js";
 import { errorList } from "./errors.js";
 import { bytes, count, latency, number, rate, share } from "../format.js";
+import { servedFunctions } from "./functions.js";
 import { Held, WRITER } from "./held.js";
 import { factsOfState } from "./state.js";
 import { ackTerms, bar, delayStart, labelOf, latencyTitle, table } from "../words.js";
@@ -27,7 +28,7 @@ export function component(page, now) {
       chart({ title: spout ? latencyTitle(now) : "Execute latency", ...period, unit: latency, log: true, lines: [
         { name: "p50", kind: "first", of: of("p50_s") }, { name: "p99", kind: "second", of: of("p99_s") }] }),
       chart({ title: "Task utilization", ...period, unit: share, lines: [{ name: "busy", kind: "first", of: of("busy") }, { name: "blocked", kind: "waits", of: of("blocked") }] })),
-    streams(now, page), tasksOf(now, name, spout), own(one),
+    servedFunctions(now, page.plan, [name], page.link), streams(now, page), tasksOf(now, name, spout), own(one),
     page.profile.view(name), errorList(page.errors.filter((error) => error.component === name), earlierErrors, now.labels, "h3"), page.actions.allowed && page.tap.view(name));
 }
 

@@ -32,7 +32,7 @@ function one(error, labels, event) {
   const when = error.count > 1 ? `${number(error.count)} times since ${dayAndClock(error.first_at || error.at)}, most recently ${ago}` : `at ${dayAndClock(error.at)}, ${ago}`;
   const where = `${error.component.startsWith("__") ? "worker" : `${labelOf(labels, error.component)} task ${error.task}`} on ${error.host}:${error.port}`;
   return h("details", { key: `${event?.at} ${error.component} ${error.cause || error.error}`, class: isRecent(error) && !event ? !error.count && "note" : "old" },
-    h("summary", null, h("strong", null, error.error), error.is_new && h("b", null, "New with the last deploy"), event && h("b", null, `Version ${event.version}`),
+    h("summary", null, h("strong", null, error.function && `Function ${error.function}: `, error.error), error.is_new && h("b", null, "New with the last deploy"), event && h("b", null, `Version ${event.version}`),
       h("span", null, `${when}, ${where}`)),
     error.tuple && h("p", null, "Input: ", h("code", null, error.tuple)),
     error.traceback && h("pre", null, usersFirst(error.traceback)));
