@@ -185,7 +185,7 @@ export class Deploy {
     const { draft, running } = this.page;
     const previewed = draft.steps.filter(({ kind, name }) => kind === "sink" && !draft.previews.get(name)?.note_is_about_sample).map(({ name }) => ({ name: `Preview of ${name}`, note: draft.previews.get(name)?.note }));
     return [...previewed, ...running.found?.differences ?? []].filter(({ note }) => note)
-      .map(({ name, note }) => h("p", { key: name + note, class: "finding degraded" }, h("strong", null, `${name}: `), note));
+      .map(({ name, note }) => h("p", { key: name + note, class: "finding degraded" }, h("strong", null, `${name}: `), note.replace("outputs/TOPOLOGY/", `outputs/${draft.topology}/`)));
   }
 
   /** The mistakes that block the deploy, each with a button that leads to its step. */

@@ -197,7 +197,8 @@ def test_a_source_with_a_key_shows_its_current_rows():
 
 @pytest.mark.slow
 def test_a_sink_warns_of_a_key_that_loses_rows(folder):
-    sink = "CREATE TABLE o (PRIMARY KEY ({})) WITH (connector = 'sqlite', url = 'sqlite:////data/o.db'); INSERT INTO o FROM t"
+    sink = "CREATE TABLE o (PRIMARY KEY ({})) WITH (connector = 'sqlite', url = 'sqlite:////data/o.db');"
+    sink += "INSERT INTO o FROM t"
     notes = [preview(TIMED + sink.format(key), samples={"t": ROWS})["o"].note for key in ("k", "n")]
     assert notes[0].startswith("1 of these rows replace an earlier one with the same k")
     assert not notes[1]
