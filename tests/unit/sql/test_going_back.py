@@ -142,6 +142,11 @@ def test_upserts_catch_up_unless_other_code_has_written_them(game):
     assert (game.best(), game.suspects()) == ({"ann": 100, "bob": 30, "cat": 20, "dan": 40}, [])
     game.submit(TOTALS, replace=True)
     game.running.rollback(with_state=True)
+    assert not game.suspects()
+    game.submit(TOTALS, replace=True)
+    game.score(eve=5)
+    assert game.best()["eve"] == 5
+    game.running.rollback(with_state=True)
     assert game.suspects()
 
 
