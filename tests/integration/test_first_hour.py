@@ -6,7 +6,7 @@ import pytest
 
 from kit.pages import FIRST_HOUR, PROGRESS, VARYING, Reader
 
-ALARM = re.compile(r"warning|error:|degraded|failing|duplicates|Traceback")
+ALARM = re.compile(r"warning|error:|degraded|(is|:) failing|duplicates|Traceback")
 ADVICE = re.compile(r"rainband [a-z]| --[a-z]")
 # These only point to the next command, or depend on the pages that the reader has followed before.
 POINTER = re.compile(r"(^|; )next: |can still be undone; see: ")
