@@ -115,7 +115,7 @@ def expected(previous_release, tmp_path_factory, without_pandas):
     jobs.send_rows(ROWS)
     jobs.run_each(previous_release.prefix, "local")
     results = {name: jobs.read_results(name) for name in FILES}
-    assert {name: len(outputs) for name, outputs in results.items()} == {"shop": 21, "report": 4, "relay": 1}
+    assert {name: len(outputs) for name, outputs in results.items()} == {"shop": 23, "report": 5, "relay": 1}
     assert all(rows for outputs in results.values() for rows in outputs.values())
     return results
 

@@ -15,6 +15,7 @@ from rainband.sources import FileSpout
 from rainband.streams import StreamBuilder
 
 STATISTICS = {"orders": "count", "cents": ("cents", "sum")}
+RANGES = {60: {"orders": "count", "spent": ("cents", "sum")}, 600: {"prices": ("cents", "distinct")}}
 
 
 @dataclass
@@ -145,6 +146,7 @@ def topology(rows: str, out: str, follow: bool):
         spout = FileSpout(rows, of=model, event_time="second", follow=follow)
         spout.idle_s = 3600
         sides.append(builder.source(spout, name=f"joined-{model.__name__.lower()}").key_by("buyer"))
+    prices = by_buyer.window(Tumbling(600), lateness_s=0).agg({"prices": ("cents", "distinct")}, name="prices")
     source_pairs = sides[0].outer_join(sides[1], (1, 4), lateness_s=0, name="source-pairs")
     results |= {
         "per_row": by_buyer.map_with_state(add_cents, 0, name="running"),
@@ -157,6 +159,8 @@ def topology(rows: str, out: str, follow: bool):
         "source_pairs": source_pairs.map(list_seconds),
         "recent": by_buyer.window(Last(5, every=1)).sum("cents", name="recent"),
         "sorted_totals": by_buyer.map_with_state(add_cents, 0, lateness_s=30, name="sorted-totals"),
+        "rolling": by_buyer.rolling(RANGES, lateness_s=30, name="rolling"),
+        "prices": prices,
         "calls": orders.map(double_cents, name="calls"),
         "batches": orders.map_batches(list_times, name="batches"),
     }
