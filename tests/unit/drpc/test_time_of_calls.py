@@ -130,8 +130,19 @@ def test_a_change_in_a_backlog_lasts_for_its_time_to_live():
         assert not reserve(job, "ben")
 
 
-def test_a_change_waits_for_the_rows_that_its_key_has_received():
-    with drive_topology(build(WithTimer)) as job:
+class Flaky(WithTimer):
+    has_failed = False
+
+    def execute(self, payment):
+        if not self.has_failed:
+            self.has_failed = True
+            raise ValueError("the first try fails")
+        super().execute(payment)
+
+
+@pytest.mark.parametrize("bolt", [WithTimer, Flaky])
+def test_a_change_waits_for_the_rows_that_its_key_has_received(bolt):
+    with drive_topology(build(bolt), raise_errors=False) as job:
         job.advance(NOW)
         assert reserve(job, "ann")
         job.advance(HOLD_S - 10)
@@ -240,6 +251,20 @@ def test_after_the_input_only_the_timers_of_calls_repeat(age_s):
         job.advance(NOW + 330 - job.now)
         beats = {item: job.state("stock", item)["beats"] for item in ("of a row", "of a call", "of both")}
     assert beats == {"of a row": 1, "of a call": 5, "of both": 5}
+
+
+@pytest.mark.slow
+def test_no_timer_fires_in_a_pause_after_the_input():
+    with drive_topology(build(Meter)) as job:
+        job.advance(NOW)
+        job.finish("payments")
+        job.call("start", {"item": "gift", "id": 1})
+        job.deactivate()
+        job.advance(130)
+        assert job.state("stock", "gift") == {}
+        job.activate()
+        job.advance(1)
+        assert job.state("stock", "gift") == {"beats": 2}
 
 
 def test_a_timer_that_a_row_has_moved_ends_with_the_input():
