@@ -11,7 +11,7 @@ import pytest
 from kit.releases import RELEASES
 
 ROOT = Path(__file__).parents[2]
-OWN_LIBRARIES = ROOT / ".venv" / "previous"  # make installs tests/requirements-previous.txt there
+OWN_LIBRARIES = ROOT / ".venv" / "previous"  # make installs tests/previous-release.txt there
 
 
 @dataclass(frozen=True)

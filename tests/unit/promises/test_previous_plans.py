@@ -29,7 +29,7 @@ def test_the_previous_release_is_the_newest_frozen_one(previous_release):
 
 def test_the_previous_release_has_the_sqlglot_of_its_own_lock(previous_release):
     lock = subprocess.check_output(["git", "show", f"{RELEASES[-1]}:tests/constraints.txt"], cwd=ROOT, text=True)
-    assert (ROOT / "tests" / "requirements-previous.txt").read_text().split()[-1] in lock.split()
+    assert (ROOT / "tests" / "previous-release.txt").read_text().split()[-1] in lock.split()
 
 
 def test_the_examples_of_the_previous_release_load(previous_release, tmp_path):
