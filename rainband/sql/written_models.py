@@ -7,10 +7,10 @@ from typing import Annotated, Any
 
 import pyarrow as pa
 
-from rainband.formats.script_types import ParquetType
+from rainband.formats.script_types import ParquetType, make_model
 from rainband.sql.database import connect, empty, parse_type
 from rainband.sql.plan import Columns
-from rainband.sql.types import ZONELESS_IDS, list_parts, make_model, python_type
+from rainband.sql.types import ZONELESS_IDS, list_parts, python_type
 
 VAGUE_TYPES = ("TIMESTAMP_S", "TIMESTAMP_MS", "TIMESTAMP_NS", "UBIGINT")
 # By the id of DuckDB's type, where its own Arrow type does not fit the values that sinks get.

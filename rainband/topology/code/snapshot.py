@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import contextlib
 import copy
+import copyreg
 import dataclasses
 import dis
 import functools
@@ -68,6 +69,8 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         if isinstance(value, (type, FunctionType, ModuleType)):
             self.modules.add(value.__name__ if isinstance(value, ModuleType) else str(value.__module__))
         if self.by_name and _is_named_in_script(value):
+            return NotImplemented
+        if isinstance(value, type) and type(value) in copyreg.dispatch_table:  # which cloudpickle ignores for classes
             return NotImplemented
         if isinstance(value, type) and "__msgspec_cache__" in vars(value):
             delattr(value, "__msgspec_cache__")  # left on a class that msgspec has decoded, and cannot be pickled
