@@ -81,15 +81,16 @@ class Bases:
         return make_digest(sorted(feeds), sorted(texts))
 
 
-def describe_table(table: Table) -> Basis | None:
-    """Return the basis of the spout that reads a table, if its rows have an event time."""
+def describe_table(table: Table, inferred: dict[str, str]) -> Basis | None:
+    """Return the basis of the spout that reads a table, if its rows have an event time or `inferred` types."""
     if not table.times or table.has_arrival_time:
-        return None
+        return Basis(inferred=inferred) if inferred else None
     column = table.times[0]
     names = {column}
     if column in table.computed:
         names = {(quoted or bare) for quoted, bare in NAME.findall(table.computed[column])}
-    return Basis(time=tuple([name for name in table.columns if name in names]), among=tuple(table.columns))
+    time = tuple([name for name in table.columns if name in names])
+    return Basis(time=time, among=tuple(table.columns), inferred=inferred)
 
 
 def _keeping_of(step: Stage | Revising) -> Holding | Revision:

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import contextlib
 import secrets
-from collections.abc import Callable
 
 from msgspec.structs import replace
 
 from rainband.client.blobs import Control
+from rainband.client.deploys.forms import fitting_form
 from rainband.client.deploys.review import Review, review_deploy
 from rainband.client.deploys.rewind_checks import check_can_go_back
 from rainband.client.deploys.rollback_renames import with_reversed_renames
@@ -58,18 +58,6 @@ def outline_first_checkpoint(start: Checkpoint, plan: Plan) -> Checkpoint:
     }
     part = CheckpointPart(0, 0, (), (), paused=True, positions=positions, format=FORMAT)
     return Checkpoint(0, 0, (part,), plan=plan.encode())
-
-
-def fitting_form(topology: Topology, find: Callable[[], Checkpoint | None], adjustments: Adjustments) -> Topology:
-    """The topology, or the form that an earlier release gave it if only that can take the state that `find` returns."""
-    earlier = topology._earlier_form()
-    if earlier is None or (savepoint := find()) is None:
-        return topology
-    for candidate in (topology, earlier):
-        with contextlib.suppress(Refused):
-            StateMapping(adjustments.apply(savepoint), candidate.plan).check()
-            return candidate
-    return topology
 
 
 def review_submit(

@@ -67,6 +67,7 @@ class FinalBuilder(TopologyBuilder):
         self._warnings_given = origin._warnings_given
         self._refusals = origin._refusals
         self._earlier_forms = origin._earlier_forms
+        self._inferring_queries = origin._inferring_queries
         self._ordered_forms = origin._ordered_forms
         self._job_files = origin._job_files
         self._components += components
