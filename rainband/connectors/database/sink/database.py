@@ -102,6 +102,10 @@ class Table:
         fillers = ("nullable", "default", "autoincrement", "identity", "computed")
         self.required = {each["name"] for each in found if not any(map(each.get, fillers))}
 
+    def may_fill_required(self, connection: Connection) -> bool:
+        """Whether an insert may succeed without a `required` column, as with a trigger."""
+        return True
+
     def has_row(self, connection: Connection, name: str, condition: str) -> bool:
         """Whether a value of the column `name`, which is {0} in `condition`, meets it."""
         query = f"SELECT 1 FROM {self.quoted} WHERE {condition.format(self.quote(name))} LIMIT 1"

@@ -44,6 +44,10 @@ BEYOND_PYTHON = re.compile(r"-?infinity|24:00:00[\d:+-]*|\d{5,}-[\d :.+-]+|[\d :
 
 TYPE_NAMES = "SELECT attname, format_type(atttypid, atttypmod) FROM pg_attribute WHERE attrelid = %s::regclass"
 # One text, because each batch asks for it, and the driver takes its time over every column and row.
+# Whether a rule, a trigger or a partition's own trigger may complete or divert a row before its constraints are checked.
+REWRITES_ROWS = """
+    SELECT relhasrules OR relkind <> 'r' OR EXISTS (SELECT FROM pg_trigger WHERE tgrelid = pg_class.oid AND tgtype & 6 = 6)
+    FROM pg_class WHERE oid = %s::regclass"""
 VERSION = """
     SELECT array(SELECT (attrelid, attname, atttypid, atttypmod, attnotnull, atthasdef) FROM pg_attribute
                  WHERE attrelid = %s::regclass AND attnum > 0 ORDER BY attnum)::text
@@ -265,6 +269,9 @@ class PostgresTable(Table):
     def current_version(self, connection: Connection) -> object:
         table = self.quoted.replace("%%", "%")
         return connection.exec_driver_sql(VERSION, (table, table)).scalar()
+
+    def may_fill_required(self, connection: Connection) -> bool:
+        return bool(connection.exec_driver_sql(REWRITES_ROWS, (self.quoted.replace("%%", "%"),)).scalar())
 
     def require_version(self, connection: LibpqConnection) -> None:
         """Have the server fail the transaction if the definition has changed since it was read."""

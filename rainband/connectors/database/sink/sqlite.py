@@ -143,6 +143,11 @@ class SqliteTable(Table):
             self.unique.append(primary)
             self.required -= primary
 
+    def may_fill_required(self, connection: Connection) -> bool:
+        """Only a trigger that diverts the row can, since SQLite's cannot change it."""
+        query = "SELECT 1 FROM sqlite_master WHERE type = 'trigger' AND tbl_name = ? COLLATE NOCASE"
+        return connection.exec_driver_sql(query, (self.name,)).first() is not None
+
     @contextmanager
     def locked(self, connection: Connection) -> Iterator[None]:
         # With foreign keys switched on, DROP TABLE would delete the rows that refer to this table.

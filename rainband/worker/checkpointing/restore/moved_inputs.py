@@ -20,7 +20,7 @@ from rainband.state.disk.stored import group_of
 from rainband.topology.code.job_files import rename_class
 from rainband.topology.plan import ComponentPlan, InputPlan, Plan
 from rainband.topology.rules.following import is_single_for_order
-from rainband.worker.bolts.sinks.processor import MOVED
+from rainband.worker.bolts.sinks.processor import EMPTYING, MOVED
 from rainband.worker.checkpointing.restore.fitted_inputs import InputFitter, SavedTuple
 from rainband.worker.checkpointing.restore.moves import Move, find_owner, spread
 
@@ -118,11 +118,14 @@ class InputMover:
         keeps_last = move.old.writes_columns or is_same_class
         batches = []
         for number, batch, saved in rows:
+            if batch.endswith(EMPTYING):  # no task may write before that
+                yield from [(task, SINK, [(number, batch, [])]) for task in move.tasks]
+                continue
             is_written = not saved or batch in self._mapping.written_batches
             tups = [] if is_written else self._fit(move, saved)
             if tups or (keeps_last and is_written):
                 batches.append((MOVED if move.is_resized else number, batch, tups))
-        return [(move.counterpart, SINK, batches)]
+        yield move.counterpart, SINK, batches
 
     def _fit(self, move: Move, tups: list[SavedTuple]) -> list[SavedTuple]:
         """Return the tuples as the new bolt gets them, without those for which it has no input."""
