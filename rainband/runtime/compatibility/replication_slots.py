@@ -1,4 +1,4 @@
-"""Names the replication slots of PostgreSQL sources, and finds the renames that would lose one. Pure."""
+"""Names the replication slots of PostgreSQL sources, and finds the renames and kills that leave one behind. Pure."""
 
 from __future__ import annotations
 
@@ -29,12 +29,27 @@ def find_slot_changes(
     """
     if not (_has_slot(old) and _has_slot(new)) or "slot" in new.reads:
         return
-    (old_slot,) = old.reads.get("slot", [name_slot(old_plan.name, old.id)])
+    old_slot = _find_slot(old_plan, old)
     new_slot = name_slot(new_plan.name, new.id)
     if old_slot != new_slot:
         problem = f"the position of '{old.id}' is in the replication slot {old_slot}"
         fix = f"Give it slot='{old_slot}' once no other topology reads that slot. A second copy needs an empty state"
         yield f"{problem}, but '{new.id}' would use {new_slot}", fix
+
+
+def describe_left_slots(plan: Plan) -> Iterator[str]:
+    """Yield a warning for each slot that stays in PostgreSQL when the topology and its state are deleted."""
+    for spout in filter(_has_slot, plan.components.values()):
+        slot = _find_slot(plan, spout)
+        yield (
+            f"PostgreSQL still has the replication slot {slot} of '{spout.id}', and keeps its log for it, which fills "
+            f"the disk. Unless another topology will read it, run SELECT pg_drop_replication_slot('{slot}') there"
+        )
+
+
+def _find_slot(plan: Plan, spout: ComponentPlan) -> str:
+    (slot,) = spout.reads.get("slot", [name_slot(plan.name, spout.id)])
+    return slot
 
 
 def _has_slot(spout: ComponentPlan) -> bool:

@@ -15,6 +15,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import astuple, dataclass
+from datetime import datetime
 from itertools import compress
 from math import inf
 from typing import Any
@@ -36,7 +37,6 @@ from rainband.connectors.mongodb.source.stream import (
 from rainband.sources.contract import Block, Reader
 
 ROUND_S = 10.0
-WRITE_S = 1.0  # the wall time of a change may be taken a moment before its place in the oplog
 QUIET_AFTER_S = 2.0
 QUIET_WAIT_MS = 400  # a read returns with the first event. Only a pause or the end has to wait this long
 DOCUMENTS_MAX = 5000
@@ -45,6 +45,15 @@ HISTORY_LOST, TOKEN_NOT_FOUND = 286, 280
 SNAPSHOT_GONE = (239, 246)
 NUMBERS = dict.fromkeys(("int", "Int64", "float", "Decimal128"), "number")
 IMAGES = "For every update as it was made, enable changeStreamPreAndPostImages on the collection"
+
+
+def date_change(event: Any) -> datetime:
+    """Return the wall time of an event, but no time before its second in the oplog, which the watermark follows.
+
+    The server may read its clock long before the change gets its place there, and a new primary's clock may be slow.
+    """
+    time: datetime = max(event["wallTime"], event["clusterTime"].as_datetime())
+    return time
 
 
 @dataclass
@@ -111,7 +120,7 @@ class ChangeReader(Reader):
         if second <= self.passed_second or self.stream.events or self._unfinished():
             return None
         self.passed_second = second
-        return float(second - WRITE_S) if self.source.is_dated_by_commits else None
+        return float(second) if self.source.is_dated_by_commits else None
 
     def wakeup(self) -> Wakeup | None:
         """The read itself waits for the server, on the spout's thread."""
@@ -287,7 +296,12 @@ class ChangeReader(Reader):
                 self._complete(name, lacking)
         changes = []
         for event in events:
-            name, op, before, time = event["ns"]["coll"], event["operationType"], event.get("before"), event["wallTime"]
+            name, op, before, time = (
+                event["ns"]["coll"],
+                event["operationType"],
+                event.get("before"),
+                date_change(event),
+            )
             if op == "delete":
                 changes.append(Change(name, op, before or event["documentKey"], None, time, bool(before), self.exact))
             elif document := event["fullDocument"]:
@@ -311,7 +325,7 @@ class ChangeReader(Reader):
         """A name loses its documents by a drop or a rename. One that a rename gives to a collection gets a snapshot."""
         old, new, changes = event["ns"]["coll"], event.get("to", {}).get("coll"), []
         for known in filter(None, map(self.known.get, (old, new))):
-            changes.append(Change(known.name, "truncate", {}, None, event["wallTime"], False, self.exact))
+            changes.append(Change(known.name, "truncate", {}, None, date_change(event), False, self.exact))
             known.uuid = event["collectionUUID"].hex() if known.name == new else ""
             known.last = "" if known.name == new and self.source.snapshot else None
             self.id_types[known.name].clear()
