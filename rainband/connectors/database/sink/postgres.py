@@ -43,11 +43,12 @@ SEQUENCE_EXHAUSTED = "2200H"
 BEYOND_PYTHON = re.compile(r"-?infinity|24:00:00[\d:+-]*|\d{5,}-[\d :.+-]+|[\d :.+-]+ BC")
 
 TYPE_NAMES = "SELECT attname, format_type(atttypid, atttypmod) FROM pg_attribute WHERE attrelid = %s::regclass"
-# One text, because each batch asks for it, and the driver takes its time over every column and row.
-# Whether a rule, a trigger or a partition's own trigger may complete or divert a row before its constraints are checked.
+# Whether a rule or a BEFORE INSERT trigger, perhaps of a partition, may complete a row before it is checked.
 REWRITES_ROWS = """
-    SELECT relhasrules OR relkind <> 'r' OR EXISTS (SELECT FROM pg_trigger WHERE tgrelid = pg_class.oid AND tgtype & 6 = 6)
+    SELECT relhasrules OR relkind <> 'r'
+        OR EXISTS (SELECT FROM pg_trigger WHERE tgrelid = pg_class.oid AND tgtype & 6 = 6)
     FROM pg_class WHERE oid = %s::regclass"""
+# One text, because each batch asks for it, and the driver takes its time over every column and row.
 VERSION = """
     SELECT array(SELECT (attrelid, attname, atttypid, atttypmod, attnotnull, atthasdef) FROM pg_attribute
                  WHERE attrelid = %s::regclass AND attnum > 0 ORDER BY attnum)::text
