@@ -1,5 +1,9 @@
 """A changed query continues only with positions and state that still mean the same."""
 
+import os
+import subprocess
+import sys
+
 import pytest
 
 from rainband import LocalCluster, RainbandError, Refused
@@ -105,3 +109,52 @@ def test_the_digest_that_the_state_of_a_semi_join_is_stored_with_stays():
     source = "CREATE TABLE a (k TEXT PRIMARY KEY, v INT) WITH (connector = 'kafka', servers = '127.0.0.1:1');"
     topology = Query(source + "SELECT k FROM a WHERE v IN (SELECT v + 1 FROM a)").topology()
     assert topology.components["result-join"].digest == "expressions 4e355ee3"
+
+
+HOURS = """
+    CREATE TABLE t (id BIGINT, placed TIMESTAMP{watermark}) WITH (connector = 'file', path = '{path}');
+    SELECT count(*) AS n FROM TUMBLE(t, placed, INTERVAL 1 HOUR) GROUP BY window_start"""
+
+
+def write_orders(path, *times):
+    path.write_text("id,placed\n" + "".join([f"{at},2026-03-02 {time}:00\n" for at, time in enumerate(times)]))
+
+
+@pytest.mark.slow
+def test_ended_windows_without_a_watermark_refuse_another_file(deploy, tmp_path):
+    write_orders(tmp_path / "a.csv", "10:00")
+    write_orders(tmp_path / "b.csv", "11:00")
+    first, second = [HOURS.format(watermark="", path=path) for path in ("a.csv", "b.csv")]
+    assert deploy(first) == [(1,)]
+    assert "results are final" in deploy.review(second).refusals[0].why
+    with pytest.raises(Refused, match=r"results are final, .* but is now b\.csv"):
+        deploy(second)
+
+
+@pytest.mark.slow
+def test_the_late_rows_of_another_file_are_kept_as_rows(tmp_path):
+    write_orders(tmp_path / "a.csv", "10:00")
+    write_orders(tmp_path / "b.csv", "10:10", "10:20", "10:30", "11:00")
+    with LocalCluster(virtual_clock=True, record=True) as cluster:
+        for name in "a.csv", "b.csv":
+            text = HOURS.format(watermark=", WATERMARK FOR placed AS placed", path=tmp_path / name)
+            running = cluster.submit(Query(text).topology("job"), replace=True)
+            running.wait_drained(60)
+        assert running.emitted("result-rows") == [(1,)]
+        assert sorted([letter.values["id"] for letter in running.dead_letters(late=True).letters]) == [0, 1, 2]
+
+
+@pytest.mark.slow
+def test_two_builds_of_a_job_have_equal_digests(tmp_path):
+    (tmp_path / "a.csv").write_text("who,shop,cents,tip\nann,north,300,20\n")
+    script = """
+        CREATE TABLE shops (shop TEXT, rent DECIMAL(8, 2), tags TEXT[]) WITH (connector = 'file', path = 'shops.jsonl');
+        CREATE TABLE totals (PRIMARY KEY (who)) WITH (connector = 'sql', url = 'sqlite:///out.db');
+        INSERT INTO totals SELECT who, cents, tip, max(rent) AS rent FROM 'a.csv' JOIN shops USING (shop) GROUP BY ALL"""
+    (tmp_path / "shops.jsonl").touch()
+    program = f"from rainband.sql import Query; print(Query({script!r}).topology().digest())"
+    digests = {
+        subprocess.check_output([sys.executable, "-c", program], cwd=tmp_path, env=os.environ | {"PYTHONHASHSEED": seed})
+        for seed in "12"
+    }
+    assert len(digests) == 1

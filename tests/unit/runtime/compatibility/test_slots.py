@@ -1,4 +1,4 @@
-"""A start from stored state is refused if a PostgreSQL source would get another replication slot."""
+"""A start that would give a PostgreSQL source another replication slot is refused, and a kill names the one it leaves."""
 
 import pytest
 
@@ -25,3 +25,15 @@ def test_a_rename_needs_the_old_slot(tmp_path):
         assert job.state("changes", "tea") == {"value": 1}
     with LocalCluster(virtual_clock=True) as cluster, pytest.raises(Refused, match="slot='rainband_billing_prices'"):
         cluster.submit(build("rating"), start_from=savepoint)
+
+
+@pytest.mark.parametrize("is_killed_before", [False, True])
+@pytest.mark.parametrize(("options", "slot"), [({}, "rainband_billing_prices"), ({"slot": "own"}, "own")])
+def test_dropping_the_state_names_the_slot_that_remains(caplog, is_killed_before, options, slot):
+    with LocalCluster(virtual_clock=True) as cluster:
+        running = cluster.submit(build(**options), active=False)
+        if is_killed_before:
+            running.kill(wait_s=0)
+        assert "pg_drop_replication_slot" not in caplog.text
+        running.kill(wait_s=0, drop_state=True)
+    assert f"run SELECT pg_drop_replication_slot('{slot}')" in caplog.text
