@@ -152,9 +152,8 @@ def test_two_builds_of_a_job_have_equal_digests(tmp_path):
         CREATE TABLE totals (PRIMARY KEY (who)) WITH (connector = 'sql', url = 'sqlite:///out.db');
         INSERT INTO totals SELECT who, cents, tip, max(rent) AS rent FROM 'a.csv' JOIN shops USING (shop) GROUP BY ALL"""
     (tmp_path / "shops.jsonl").touch()
-    program = f"from rainband.sql import Query; print(Query({script!r}).topology().digest())"
-    digests = {
-        subprocess.check_output([sys.executable, "-c", program], cwd=tmp_path, env=os.environ | {"PYTHONHASHSEED": seed})
-        for seed in "12"
-    }
-    assert len(digests) == 1
+    command = [sys.executable, "-c", f"from rainband.sql import Query; print(Query({script!r}).topology().digest())"]
+    first, second = [
+        subprocess.check_output(command, cwd=tmp_path, env=os.environ | {"PYTHONHASHSEED": seed}) for seed in "12"
+    ]
+    assert first == second

@@ -89,7 +89,10 @@ def fill_by_another_job(key=()):
 
 
 def fill_by_hand(more=""):
-    run(f"CREATE TABLE totals (shop TEXT NOT NULL, n INT{more})", f"INSERT INTO totals (shop, n) VALUES {str(OLD)[1:-1]}")
+    run(
+        f"CREATE TABLE totals (shop TEXT NOT NULL, n INT{more})",
+        f"INSERT INTO totals (shop, n) VALUES {str(OLD)[1:-1]}",
+    )
 
 
 @pytest.mark.parametrize(("convert", "tasks"), [(as_item, 1), (as_dict, 1), (as_dict, 3)])

@@ -1,4 +1,4 @@
-"""A start that would give a PostgreSQL source another replication slot is refused, and a kill names the one it leaves."""
+"""No deploy or kill leaves the replication slot of a PostgreSQL source behind in silence."""
 
 import pytest
 
