@@ -242,8 +242,8 @@ def test_the_dialogs_do_what_they_say(address, browser, cluster, tmp_path):
     running = cluster.submit(renamed_shop.topology(tmp_path, renamed_shop.Sold()))
     running.wait_drained(120)
     cents = running.state("count", "u1")["cents"]
-    cluster.submit(renamed_shop.topology(tmp_path, renamed_shop.Units()), replace=True, drop_state=["count.sold"])
-    running.wait_running(120)
+    cluster.submit(renamed_shop.topology(tmp_path, renamed_shop.Units()), replace=True, drop_state=["*"])
+    running.wait_drained(120)  # its sink writes the rows again, so a rollback with state leaves duplicates
     running.deactivate()
     user = User(browser)
     browser.open(f"{address}#/versions/renamed/1")

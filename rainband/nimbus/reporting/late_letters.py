@@ -18,7 +18,9 @@ def without_timely_replays(statistics: Statistics, tasks: Sequence[TaskCount], p
     """
     components = dict(statistics.components)
     for name, component in statistics.components.items():
-        if component.replays_late_for and (time := find_earliest_letter(name, tasks)) is not None:
+        if component.is_sql or not component.replays_late_for:  # a query's letters have the time of their batch
+            continue
+        if (time := find_earliest_letter(name, tasks)) is not None:
             late_for = [bolt for bolt in component.replays_late_for if may_be_late(time, bolt, tasks, plan)]
             components[name] = replace(component, replays_late_for=tuple(late_for))
     return replace(statistics, components=components)
