@@ -150,7 +150,7 @@ def test_two_builds_of_a_job_have_equal_digests(tmp_path):
     script = """
         CREATE TABLE shops (shop TEXT, rent DECIMAL(8, 2), tags TEXT[]) WITH (connector = 'file', path = 'shops.jsonl');
         CREATE TABLE totals (PRIMARY KEY (who)) WITH (connector = 'sql', url = 'sqlite:///out.db');
-        INSERT INTO totals SELECT who, cents, tip, max(rent) AS rent FROM 'a.csv' JOIN shops USING (shop) GROUP BY ALL"""
+        INSERT INTO totals SELECT who, cents, tip, max(rent) AS top FROM 'a.csv' JOIN shops USING (shop) GROUP BY ALL"""
     (tmp_path / "shops.jsonl").touch()
     command = [sys.executable, "-c", f"from rainband.sql import Query; print(Query({script!r}).topology().digest())"]
     first, second = [
