@@ -62,12 +62,12 @@ def count(function=pages, **options):
     return builder.create_topology()
 
 
-def use_table(function, idle_s, **options):
+def use_table(function, idle_s, rows=2, **options):
     spout = IterableSpout(function, **options)
     spout.idle_s = idle_s
     builder = StreamBuilder("job", config=CONFIG)
     versions = builder.source(spout, name="versions").map(lambda row: row["value"])
-    builder.source(range(2)).map(pair_with, side=Latest(versions))
+    builder.source(range(rows)).map(pair_with, side=Latest(versions))
     return builder.create_topology()
 
 
@@ -92,6 +92,10 @@ def start(cluster, **options):
     running = cluster.submit(count(**options))
     assert not wait_for(running, lambda: 4 in RESULTS)
     return running
+
+
+def wait_for_silence(running):
+    running.wait_until(lambda now: (clock := now.components["versions"].event_clock) and clock.activity == "quiet", 30)
 
 
 def break_connection():
@@ -136,6 +140,17 @@ def test_a_function_with_only_new_items_keeps_the_state(cluster, options, droppe
     assert not wait_for(running, lambda: RESULTS == [1, 2])
 
 
+def test_a_rescaling_is_refused_until_the_function_has_ended(cluster):
+    running = start(cluster, finite=True)
+    with pytest.raises(Refused, match=r"cannot resume.*Wait until it has ended"):
+        running.rebalance(parallelism={"count": 2})
+    SECOND_PAGE.set()
+    running.wait_drained(30)
+    running.rebalance(parallelism={"count": 2})
+    running.wait_drained(30)
+    assert (max(RESULTS), running.statistics().components["count"].tasks) == (9, 2)
+
+
 def test_a_function_that_loses_its_position_is_refused(cluster):
     start(cluster, repeatable=True)
     with pytest.raises(Refused, match="cannot resume where it stopped"):
@@ -159,11 +174,23 @@ def test_a_finished_function_that_gains_an_option_writes_nothing_again(cluster, 
 
 def test_rows_wait_through_a_silence_for_the_end_of_a_finite_table(cluster):
     running = cluster.submit(use_table(pages, 0.01, finite=True))
-    running.wait_until(lambda now: (clock := now.components["versions"].event_clock) and clock.activity == "quiet", 30)
+    wait_for_silence(running)
     assert RESULTS == []
     SECOND_PAGE.set()
     assert not wait_for(running, lambda: len(RESULTS) == 2)
     assert RESULTS == [9, 9]
+
+
+def test_rows_wait_again_while_a_deploy_reads_the_table_again(cluster):
+    SECOND_PAGE.set()
+    cluster.submit(use_table(pages, 0.01, finite=True)).wait_drained(30)
+    SECOND_PAGE.clear()
+    running = cluster.submit(use_table(pages, 0.01, rows=3, finite=True), replace=True)
+    wait_for_silence(running)
+    assert RESULTS == [9, 9]
+    SECOND_PAGE.set()
+    assert not wait_for(running, lambda: len(RESULTS) == 3)
+    assert RESULTS == [9, 9, 9]
 
 
 def test_rows_do_not_wait_for_a_live_table(cluster):
