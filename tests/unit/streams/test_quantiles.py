@@ -6,6 +6,7 @@ from random import Random
 
 import pytest
 
+from kit.pieces import tiny_pieces
 from kit.queries import open_duckdb
 from rainband import InvalidTopology, Last, Sessions, Sliding, Tumbling, drive_topology
 from rainband.sinks import PrintSink
@@ -68,7 +69,7 @@ def check(results, rows):
 @pytest.mark.parametrize("kind", KINDS, ids=str)
 def test_each_window_equals_duckdb_across_a_crash(kind, config):
     rows = make_rows(120)
-    with drive_topology(build(kind, config=config)) as job:
+    with tiny_pieces(), drive_topology(build(kind, config=config)) as job:
         job.send("calls", *rows[:70])
         job.kill_worker()
         job.send("calls", *rows[70:])
@@ -148,6 +149,17 @@ def test_sorted_values_follow_any_change_of_their_chunks():
         ordered = sorted(values, key=lambda value: (value != value, value))
         found = [kept._find_value(rank) for rank in range(kept.count)]
         assert found == pytest.approx(ordered, nan_ok=True)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", [*KINDS[:2], Sessions(60)], ids=str)
+def test_a_checkpoint_writes_only_the_new_values(kind):
+    with drive_topology(build(kind)) as job:
+        sizes = []
+        for count in 80, 2, 2, 160, 2, 2:
+            job.send("calls", *[[value / 7, 20] for value in range(count)])
+            sizes.append(job.statistics().checkpoints.last.bytes)
+    assert min(sizes[4:]) < min(sizes[1:3]) + 160, sizes
 
 
 @pytest.mark.slow
