@@ -13,6 +13,7 @@ from rainband.messaging.tunnels import ANSWER, REQUEST, name_key
 
 KEEP_ALIVE_S = 620  # longer than pools and load balancers keep a connection, so that they close it first
 HEAD_S = 10.0  # for the headers of a request from their first byte, and for a handshake
+IS_WHOLE = "rainband.is_whole"  # in the scope of a request: its body has arrived, and so needs no deadline
 TLS_CLOSE_S = 0.5  # a frozen worker must not hold up a server that stops
 
 
@@ -37,6 +38,7 @@ class TimedConnection(H11Protocol):
         super().data_received(data)
         if self.cycle is not None and not self.cycle.response_complete:
             self._cancel_closing()
+            self.cycle.scope[IS_WHOLE] = not self.cycle.more_body  # type: ignore[literal-required]
         else:  # it was a part of the next head, or of a body that has been refused
             self._close_within(HEAD_S if self.conn.trailing_data[0] else KEEP_ALIVE_S)
 
