@@ -10,7 +10,7 @@ from rainband.runtime.compatibility.mapping import StateMapping
 from rainband.runtime.compatibility.moved_functions import find_moved_function
 from rainband.runtime.compatibility.waiting_inputs import WaitingInputs, advise_on_stranded_tuples
 
-IF_THEY_WAIT = "If they still wait when the old version stops, the deploy is rejected"
+IF_THEY_WAIT = "If they still wait when the old version stops, the deploy is refused"
 
 
 def predict_stranded_rows(mapping: StateMapping, statistics: Statistics) -> Iterator[str]:
