@@ -6,10 +6,10 @@ To one task, both look the same. So each task counts the records that have the f
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
-from rainband.errors import UnknownField
+from rainband.errors import UnknownField, did_you_mean
 
 COUNTER_PREFIX = "records with "
 
@@ -17,6 +17,12 @@ COUNTER_PREFIX = "records with "
 def name_counter(field: str) -> str:
     """Return the name of the metric that counts the records with a `field` that the first records lacked."""
     return f"{COUNTER_PREFIX}{field!r:.60}"
+
+
+def describe_lacking_field(field: str, first_fields: Sequence[str]) -> str:
+    """Return the notice for a task's first record without a `field` that the first records lacked too."""
+    fix = did_you_mean(field, first_fields) or "To declare it as optional, pass of= to the source"
+    return f"the first records have no field '{field}', so it is None in each record that lacks it. {fix}"
 
 
 def check_optional_fields(counts_by_component: Mapping[str, Any]) -> None:
