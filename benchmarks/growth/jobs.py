@@ -90,6 +90,16 @@ def summarize_sliding(feed: Backlog) -> Stream[Any]:
     return feed.keyed(keys=1).window(Sliding(4, 1), 0).agg({"rows": "count", "low": ("number", "min")})
 
 
+def take_quantiles(kind: Callable[[int], Any], early_s: float | None = None) -> Build:
+    """`kind` gives the window for a size."""
+    aggregates: dict[str, Any] = {"middle": ("number", "median"), "high": ("number", 0.95)}
+    return lambda feed: feed.keyed(keys=1).window(kind(feed.size), 0, early_s=early_s).agg(aggregates)
+
+
+def join_recent(feed: Backlog) -> Stream[Any]:
+    return feed.keyed().asof_join(feed.keyed(), 0, within_s=feed.size / 4, tiebreak="number")
+
+
 def roll_over_half(feed: Backlog) -> Stream[Any]:
     aggregates = {"rows": "count", "low": ("number", "min"), "numbers": ("number", "distinct")}
     return feed.keyed(keys=1).rolling({feed.size // 2: aggregates}, lateness_s=0)
@@ -111,6 +121,8 @@ ODD_AFTER_EVEN = Pattern("even", lambda row: row.number % 2 == 0).then("odd", la
 SQL_WINDOW = "SELECT id, count(*) FROM {}(a, moment, INTERVAL 9 DAY) GROUP BY id, window_end"
 SQL_JOIN = "SELECT a.number FROM a JOIN b ON a.id = b.id"
 SQL_RANGE = "SELECT sum(number) OVER (PARTITION BY id ORDER BY moment RANGE INTERVAL 9 DAY PRECEDING) FROM a"
+SQL_ASOF = "SELECT a.number FROM a ASOF JOIN b ON a.id = b.id AND a.moment >= b.moment"
+SQL_FIRST = "SELECT id FROM a QUALIFY row_number() OVER (PARTITION BY id, moment ORDER BY moment) = 1"
 SQL_TOP = "SELECT id, number FROM a QUALIFY row_number() OVER (PARTITION BY id ORDER BY number DESC) <= 3"
 
 JOBS = {
@@ -124,6 +136,7 @@ JOBS = {
     "side-versions": Job(lambda feed: feed.stream().map(lambda row, side: row, side=Latest(feed.stream()))),
     "latest-join": Job(lambda feed: feed.keyed().latest_join(feed.keyed(is_timed=False))),
     "asof-join-busy": Job(lambda feed: feed.keyed(keys=1).asof_join(feed.keyed(keys=1), LONG_S)),
+    "asof-join-within": Job(join_recent),
     "asof-deletions-busy": Job(deletions),
     "interval-join": Job(lambda feed: feed.keyed().join(feed.keyed(), (0, LONG_S), 0)),
     "interval-join-busy": Job(lambda feed: feed.keyed(keys=1).left_join(feed.keyed(keys=1), (0, 0.5), LONG_S)),
@@ -136,6 +149,8 @@ JOBS = {
     "rolling": Job(lambda feed: feed.keyed().rolling({LONG_S: {"total": ("number", "sum")}}, lateness_s=0)),
     "rolling-busy": Job(roll_over_half),
     "agg-distinct-busy": Job(lambda feed: feed.keyed(keys=1).agg({"numbers": ("number", "distinct")})),
+    "quantiles-early-busy": Job(take_quantiles(lambda _: Tumbling(1000 * LONG_S), early_s=0.05), results=None),
+    "quantiles-sliding-busy": Job(take_quantiles(lambda size: Sliding(size // 2, 200)), results=None),
     "sessions": Job(window(Sessions(LONG_S))),
     "sessions-busy": Job(window(Sessions(60), "collect", LONG_S, keys=1, second=in_threes), lambda size: size // 3 + 1),
     "last-busy": Job(lambda feed: feed.keyed(keys=1).window(Last(feed.size // 10)).count(), results=lambda _: 10),
@@ -146,12 +161,14 @@ JOBS = {
     "sql-session": Job(sql(SQL_WINDOW.format("SESSION"))),
     "sql-interval-join": Job(sql(f"{SQL_JOIN} AND b.moment BETWEEN a.moment AND a.moment + INTERVAL 9 DAY", "ab")),
     "sql-join": Job(sql(SQL_JOIN, "ab")),
+    "sql-asof-within": Job(sql(f"{SQL_ASOF} AND b.moment >= a.moment - INTERVAL 1 HOUR", "ab")),
+    "sql-deduplication": Job(sql(SQL_FIRST)),
     "sql-group-by": Job(sql("SELECT id, max(number) FROM a GROUP BY id")),
     "sql-top": Job(sql(SQL_TOP)),
     "sql-over-busy": Job(sql("SELECT sum(number) OVER (PARTITION BY id ORDER BY moment) FROM a", keys=1)),
     "sql-range-busy": Job(sql(SQL_RANGE, keys=1)),
 }
-for name in ("state", "sessions", "interval-join-busy", "sql-group-by"):
+for name in ("state", "sessions", "interval-join-busy", "quantiles-early-busy", "sql-group-by"):
     JOBS[f"trickle-{name}"] = JOBS[name]._replace(feed=Trickle)
 for name in ("latest-join", "tumbling-two-backlogs", "sql-join"):
     JOBS[f"kafka-{name}"] = JOBS[name]._replace(feed=KafkaBacklog)

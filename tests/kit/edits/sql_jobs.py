@@ -256,6 +256,8 @@ add_job(
     *JOINS,
     Edit("to-left", ANY, "ASOF JOIN", "ASOF LEFT JOIN"),
     Edit("strict", ANY, ">= b.t", "> b.t"),
+    Edit("limit", MIXED, ">= b.t", ">= b.t AND b.t >= a.t - INTERVAL 20 SECOND"),
+    Edit("long-limit", KEEP, ">= b.t", ">= b.t AND b.t >= a.t - INTERVAL 7 DAY"),
     Edit("swap-tables", ANY, "a ASOF JOIN b", "b ASOF JOIN a", "a.t >= b.t", "b.t >= a.t", one_way=True),
 )
 
@@ -285,6 +287,7 @@ add_job(
     'SELECT n FROM a QUALIFY row_number() OVER (PARTITION BY "user" ORDER BY t) = 1',
     Edit("partition", ANY, 'BY "user"', "BY item", one_way=True),
     Edit("n-up", ANY, "= 1", "<= 2"),
+    Edit("by-time", ANY, 'BY "user"', 'BY "user", t'),
 )
 
 add_job(

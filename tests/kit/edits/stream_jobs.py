@@ -300,6 +300,19 @@ add_job(
 
 add_job("tumbling-agg", WINDOW.format("Tumbling(60)", AGG), *OF_AGG, LARGER_WINDOW, DISK, has_common_edits=False)
 
+QUANTILES = 'agg({"rows": "count", "middle": ("cents", "median")}, name="step")'
+OF_QUANTILES = [
+    FIELD,
+    EARLY,
+    DISK,
+    Edit("add-quantile", ANY, '"rows": "count"', '"rows": "count", "high": ("cents", 0.9)'),
+    Edit("to-quantile", ANY, '"median"', "0.9"),
+    Edit("to-mean", ANY, '"median"', '"mean"'),
+]
+
+add_job("tumbling-quantiles", WINDOW.format("Tumbling(60)", QUANTILES), *OF_QUANTILES, has_common_edits=False)
+add_job("sliding-quantiles", WINDOW.format("Sliding(60, 20)", QUANTILES), *OF_QUANTILES, has_common_edits=False)
+
 add_job(
     "sliding-sum",
     WINDOW.format("Sliding(60, 20)", 'sum("cents", name="step")'),
@@ -443,6 +456,9 @@ add_job(
     'a.key_by("user").asof_join(b.key_by("user"), lateness_s=10)' + PAIRS,
     SWAP,
     Edit("to-latest", MIXED, "asof_join", "latest_join", ", lateness_s=10", ""),
+    Edit("limit", MIXED, "lateness_s=10", "lateness_s=10, within_s=20"),
+    Edit("long-limit", KEEP, "lateness_s=10", "lateness_s=10, within_s=5000"),
+    Edit("tiebreak", KEEP, "lateness_s=10", 'lateness_s=10, tiebreak="n"'),
 )
 
 add_job(

@@ -2,6 +2,9 @@
 
 from kit.operations.systems import OTHER_KEY
 
+IDLE_S = 10  # of the topics of a job with silences
+SILENCE_S = 3 * IDLE_S
+
 
 def choose_slot(run):
     return run.dice.choice(sorted(run.running.summary().assignment.slots(), key=str))
@@ -56,7 +59,21 @@ def reset_step(run):
     run.submit(replace=True, drop_state=["seen"])
 
 
-OPERATIONS = {
-    operation.__name__: operation
-    for operation in (crash, deploy, rescale, drain, lose_host, undo_kill, move, edit_key, reset_step)
-}
+def silence(run):
+    """All sources stay idle until each stored row would have expired. A worker dies meanwhile."""
+    run.site.pause(SILENCE_S)
+    crash(run)
+    run.site.pause(SILENCE_S)
+
+
+def return_apart(run):
+    """After such a silence, `a` gives its backlog some seconds before `b`."""
+    run.site.pause(2 * SILENCE_S)
+    with run.systems.buffer_topic("b"):
+        for _ in range(5):  # which span more than the lateness and the range of a join
+            run.systems.grow()
+        run.site.pause(IDLE_S / 3)
+
+
+ROUTINE = (crash, deploy, rescale, drain, lose_host, undo_kill, move, edit_key, reset_step)
+OPERATIONS = {operation.__name__: operation for operation in (*ROUTINE, silence, return_apart)}

@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from kit.operations import features, scripts
-from kit.operations.actions import OPERATIONS
+from kit.operations.actions import IDLE_S, ROUTINE
 from kit.operations.connectors import LineSpout, Results, Topic, read_pairs
 from kit.operations.features import Feature, Steps
 from kit.operations.systems import append_lines, read_lines
@@ -14,6 +14,7 @@ from rainband import Bolt, TopologyBuilder
 from rainband.streams import StreamBuilder
 
 ON_DISK = {"topology.state.memory.mb": 16}
+OPERATIONS = tuple(operation.__name__ for operation in ROUTINE)
 
 
 def describe_row(feature, result):
@@ -29,13 +30,14 @@ class Job:
     """Features in one topology, beside the `COMMON` ones.
 
     Which expired state a late row still finds depends on the moment, so a job with such state has no late rows.
+    The topics of a job with a silence can become idle. Their rows are sorted, since a silence releases those that wait.
     """
 
     own_features: dict[str, Feature]
     config: dict[str, object] = field(default_factory=dict)
     has_late_rows: bool = True
     first_tasks: int = 2
-    operations = tuple(OPERATIONS)
+    operations: tuple[str, ...] = OPERATIONS
     sorted_feature = "ledger"
 
     @property
@@ -49,7 +51,10 @@ class Job:
     def build_topology(self, folder):
         builder = StreamBuilder("job", config=self.config)
         for name in "ab":
-            builder.set_spout(name, LineSpout(Topic(folder / name), of=Row, event_time="t"))
+            spout = LineSpout(Topic(folder / name), of=Row, event_time="t")
+            if "silence" in self.operations:
+                spout.idle_s = IDLE_S
+            builder.set_spout(name, spout)
         rows = []
         for name, feature in self.features.items():
             results = feature.build(Steps(builder, name, folder))
@@ -135,7 +140,11 @@ def leave_out(all_features, unwanted):
 
 
 TIMED = adopt(paced.PYTHON)
-EXPIRING = {name: TIMED[name] for name in ("class_ttl", "first", "state_ttl", "first_window")}
+EXPIRING = {name: TIMED[name] for name in ("class_ttl", "first", "state_ttl", "first_window", "asof_within")}
+# These give no result in a silence. The first ones also wait for a source that returns after another.
+PATIENT = {name: TIMED[name] for name in ("join", "class_join", "class_ttl", "first", "state_ttl")}
+SILENT = {name: TIMED[name] for name in ("pattern", "class_pattern", "rolling", "asof_within", "state_sorted")}
+SILENT |= select(adopt(paced.SQL), "sql_asof_within", "sql_deduplicated") | {"sql_join": adopt(paced.SQL)["sql_join"]}
 JOBS = {
     "classes": Job(leave_out(adopt(paced.CLASSES), EXPIRING) | features.CLASSES),
     **split("timed", leave_out(adopt(paced.STEPS), EXPIRING), 2),
@@ -155,4 +164,7 @@ JOBS = {
         select(TIMED | features.STEPS, "ttl_sorted", "outer_join", "sessions_collect", "rolling", "failing"), ON_DISK
     ),
     "stateless": StatelessJob(),
+    "silent": Job(PATIENT | SILENT, has_late_rows=False, first_tasks=1, operations=("silence", "deploy", "rescale")),
+    # Twice, because `b` has no rows in some portions.
+    "returning": Job(PATIENT, has_late_rows=False, operations=("silence", "return_apart", "return_apart")),
 }

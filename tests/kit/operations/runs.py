@@ -30,7 +30,7 @@ class Run:
         self.job = job
         self.site = site
         self.dice = Random(seed)
-        self.systems = Systems(folder, job.has_late_rows)
+        self.systems = Systems(folder, job.has_late_rows, is_sorted="silence" in job.operations)
         self.topology = job.build_topology(folder)
         self.tasks = job.first_tasks
         self.answers = defaultdict(Counter)

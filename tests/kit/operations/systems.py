@@ -6,7 +6,7 @@ The topics `a` and `b` get the rows of `kit.paces`, and in each portion also mal
 import json
 import shutil
 import sqlite3
-from contextlib import closing
+from contextlib import closing, contextmanager
 from datetime import UTC, datetime
 from functools import cache
 
@@ -30,11 +30,10 @@ def find_partition(key):
 
 
 @cache
-def make_portions(has_late_rows):
-    """Return the triples (topic, partition, row) of each portion."""
-    arrivals = sorted(
-        [(arrival, topic, row) for topic in "ab" for arrival, row in list_arrivals(topic)], key=lambda item: item[0]
-    )
+def make_portions(has_late_rows, is_sorted):
+    """Return the triples (topic, partition, row) of each portion, which may be sorted by event time."""
+    arrivals = [(arrival, topic, row) for topic in "ab" for arrival, row in list_arrivals(topic)]
+    arrivals.sort(key=lambda item: item[2]["s"] if is_sorted else item[0])
     portions = [[] for _ in range(PORTIONS)]
     portions[0] += [("a", "p0", make_row(OTHER_KEY, 2000 + index, index / 100 - 1, 0)) for index in range(16)]
     for index, (_, topic, row) in enumerate(arrivals):
@@ -72,9 +71,10 @@ def read_lines(path):
 class Systems:
     """`published` counts the portions so far, and `numbers` has those of their rows in topic `a`."""
 
-    def __init__(self, folder, has_late_rows=True):
+    def __init__(self, folder, has_late_rows=True, is_sorted=False):
         self.folder = folder
-        self.portions = make_portions(has_late_rows)
+        self.portions = make_portions(has_late_rows, is_sorted)
+        self.buffers = {}  # by topic: the pairs (partition, row) that its producer holds back
         self.published = 0
         self.numbers = []
         (folder / "results").mkdir(parents=True)
@@ -97,7 +97,10 @@ class Systems:
         rows = [row for topic, _, row in self.portions[portion] if topic == "a"]
         self.numbers += [row["n"] for row in rows]
         for topic, partition, row in self.portions[portion]:
-            append_lines(self.folder / topic / partition, row)
+            if topic in self.buffers:
+                self.buffers[topic].append((partition, row))
+            else:
+                append_lines(self.folder / topic / partition, row)
         append_lines(self.folder / "a" / PARTITIONS[portion % 2], {"k": "k0", "n": f"malformed {portion}"})
         append_lines(self.folder / "bulk" / "p0", *make_bulk(portion))
         self.publish_orders(portion, rows)
@@ -106,9 +109,21 @@ class Systems:
         if portion == MIDDLE:
             shutil.rmtree(self.folder / "retired")
             (self.folder / "backlog" / "end").touch()
+        self.mark_ends()
+
+    def mark_ends(self):
         if self.published == PORTIONS:
-            for topic in "a", "b", "bulk":
+            for topic in {"a", "b", "bulk"} - self.buffers.keys():
                 (self.folder / topic / "end").touch()
+
+    @contextmanager
+    def buffer_topic(self, topic):
+        """Publish the new rows of a topic only at the end of the block."""
+        self.buffers[topic] = []
+        yield
+        for partition, row in self.buffers.pop(topic):
+            append_lines(self.folder / topic / partition, row)
+        self.mark_ends()
 
     def publish_orders(self, portion, rows):
         """Add the rows to the archives and tables, where a history must not read them once it has finished."""

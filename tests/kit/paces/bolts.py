@@ -148,7 +148,7 @@ class Recent(StatefulBolt):
         self.emit([*self.key, self.count, list(self.last), len(self.seen), self.numbers.apply(tup["n"])])
 
 
-class Outer(JoinBolt):
+class Inner(JoinBolt):
     outputs = ("k", "left", "right")
     left = "a"
     right = "b"
@@ -158,6 +158,8 @@ class Outer(JoinBolt):
     def match(self, left, right):
         self.emit([*self.key, left["n"], right["n"]])
 
+
+class Outer(Inner):
     def unmatched(self, tup):
         self.emit([*self.key, tup["n"], None] if tup.component == "a" else [*self.key, None, tup["n"]])
 

@@ -22,6 +22,11 @@ def held_back(sources, start, end):
     return lambda source, partition, second: end if source in sources and start <= second < end else second
 
 
+def return_apart(source, partition, second):
+    """Both sources are held back, and `b` for one tick longer."""
+    return held_back("ab", TROUBLE_FROM, TROUBLE_UNTIL + TICK_S * (source == "b"))(source, partition, second)
+
+
 @dataclass(frozen=True, kw_only=True)
 class Pace:
     """`schedule` gives the second from which a row can be read, for the second at which it would arrive live.
@@ -42,6 +47,7 @@ class Pace:
     workers: int = 1
     tool: str = ""  # "run_topology" or "driver"
     looks_idle: bool = False  # a source with a backlog cannot be told from one without rows
+    all_idle: bool = False  # they look so at the same time, when only a result may make their backlog late
 
 
 PACES = {
@@ -71,10 +77,13 @@ PACES = {
     "b-starts-late": Pace(schedule=held_back("b", 0, TROUBLE_UNTIL), looks_idle=True),
     "b-hangs": Pace(down=("b",), fault="hangs", spout="async", looks_idle=True),
     "b-mute": Pace(down=("b",), fault="mute", looks_idle=True),
-    "both-mute": Pace(down=("a", "b"), fault="mute", looks_idle=True),
+    "both-mute": Pace(down=("a", "b"), fault="mute", looks_idle=True, all_idle=True),
+    "both-mute-return-apart": Pace(schedule=return_apart, looks_idle=True, all_idle=True),
     "partition-mute": Pace(down=("a.p1",), fault="mute", looks_idle=True),
     "b-mute-briefly": Pace(schedule=held_back("b", TROUBLE_FROM, TROUBLE_FROM + 40), looks_idle=True),
-    "both-mute-briefly": Pace(schedule=held_back("ab", TROUBLE_FROM, TROUBLE_FROM + 48), looks_idle=True),
+    "both-mute-briefly": Pace(
+        schedule=held_back("ab", TROUBLE_FROM, TROUBLE_FROM + 48), looks_idle=True, all_idle=True
+    ),
 }
 PACES |= {f"{name}-on-workers": replace(PACES[name], workers=2) for name in ("backlog", "dead", "partition-reports")}
 

@@ -4,11 +4,12 @@ import asyncio
 import re
 from collections import Counter, defaultdict
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from math import inf
 
 from kit.paces.catalog import TICK_S, TROUBLE_FROM, TROUBLE_UNTIL
 from kit.paces.features import Job, Promise
-from kit.paces.world import NOON, SPAN_S, Results, World, list_arrivals, make_spout, simplify
+from kit.paces.world import LATENESS_S, NOON, SPAN_S, Results, World, list_arrivals, make_spout, simplify
 from rainband import LocalCluster, UsageError, drive_topology, run_topology
 from rainband.streams import StreamBuilder
 
@@ -22,12 +23,25 @@ class Outcome:
     results: dict[str, list[str]]  # by feature
     late_components: list[str]
     messages: list[str]  # warnings and notices, each with the name of its component
+    late_until: dict[str, float] = field(default_factory=dict)  # by component: the second of its latest late row
+    final_until: dict[str, float] = field(default_factory=dict)  # see `World`
 
     def has_reported(self, feature):
         """Whether the job has told its user that the results of this feature may be wrong."""
-        own_step = re.compile(rf"(?<![\w-]){feature}-")
         reports = [*self.late_components, *filter(ABOUT_RESULTS.search, self.messages)]
-        return any(map(own_step.search, reports))
+        return any(names_step(feature, report) for report in reports)
+
+    def describe_needless_lateness(self, feature):
+        """Return which step of the feature has called a row late that comes after the silence's last result, or ""."""
+        final_until = self.final_until.get(feature, inf)
+        for component, second in self.late_until.items():
+            if names_step(feature, component) and second > final_until:
+                return f"a row of second {second} is late for {component}, but its last result is of {final_until}"
+        return ""
+
+
+def names_step(feature, text):
+    return bool(re.search(rf"(?<![\w-]){feature}-", text))
 
 
 async def call_slowly(row):
@@ -43,8 +57,10 @@ def build_topology(features, pace):
         builder.set_spout(name, make_spout(name, pace), pace.workers)
     streams = []
     for name, feature in features.items():
-        results = feature.build(Job(builder, name, tasks=pace.workers))
+        job = Job(builder, name, tasks=pace.workers, notes_times=pace.all_idle)
+        results = feature.build(job)
         streams.append(results.map(lambda result, name=name: (name, repr(simplify(result))), name=f"{name}-text"))
+        job.note_times(streams[-1])
     streams[0].merge(*streams[1:]).write(Results(), name="results", fields=["feature", "text"])
     if pace.slow_call_s:
         builder.stream("b").to("slow", call_slowly, max_in_flight=1)
@@ -74,7 +90,15 @@ def run_to_end(world, topology, running):
     while not running.statistics().drained:  # `wait_drained` would ask much more often
         assert cluster.now < 2000, "the job does not end"
         advance_to(cluster, cluster.now + 2 * TICK_S)
-    return read_outcome(topology, running, world.results)
+    outcome = read_outcome(topology, running, world.results)
+    if world.final_until:
+        outcome.final_until = world.final_until
+        for letter in running.dead_letters(late=True).letters:
+            # A late row of SQL has the time of its batch, so it counts as the earliest that was held back.
+            is_sql = topology.plan.components[letter.component].is_sql
+            second = TROUBLE_FROM - LATENESS_S if is_sql else letter.time - NOON
+            outcome.late_until[letter.component] = max(second, outcome.late_until.get(letter.component, 0))
+    return outcome
 
 
 def advance_to(cluster, second):
@@ -160,6 +184,8 @@ def find_broken_promises(features, live, outcome, pace):
     for name, feature in features.items():
         if feature.promise is Promise.ARRIVAL or (feature.needs_end and pace.tool == "driver"):
             continue
+        if problem := outcome.describe_needless_lateness(name):
+            broken[name] = problem
         may_differ = pace.looks_idle or feature.promise is Promise.TOLD
         if may_differ and outcome.has_reported(name):
             continue

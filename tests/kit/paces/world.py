@@ -10,7 +10,7 @@ from math import ceil
 from random import Random
 
 from kit.paces.catalog import TICK_S, TROUBLE_FROM, TROUBLE_UNTIL
-from rainband import ReliableSpout, Sink, Tuple
+from rainband import Bolt, ReliableSpout, Sink, Tuple
 from rainband.sources import Reader, Source, SourceSpout
 
 SEED = int(os.environ.get("RAINBAND_PACE_SEED", "1"))
@@ -73,6 +73,8 @@ class World:
         self.pace = pace
         self.cluster = None
         self.results = defaultdict(list)
+        self.returned = set()  # the sources that have given a row from TROUBLE_FROM on
+        self.final_until = {}  # by feature: the second of its last result before all have
         self.reached_at = {}  # when the job first reached each source after its outage
         last_at = max(pace.schedule(*place, log[-1][0]) for place, log in make_logs().items())
         self.ends_at = last_at + TICK_S
@@ -93,7 +95,10 @@ class World:
         if fault or (is_back and now < self.reached_at.setdefault(source, now) + pace.refill_s):
             return []
         log = make_logs()[source, partition][position : position + pace.batch_rows]
-        return [row for arrival, row in log if pace.schedule(source, partition, arrival) <= now]
+        rows = [row for arrival, row in log if pace.schedule(source, partition, arrival) <= now]
+        if rows and now >= TROUBLE_FROM:
+            self.returned.add(source)
+        return rows
 
     def has_ended(self, source, partition, position):
         may_end = source in self.pace.ends_early or self.cluster.now >= self.ends_at
@@ -203,6 +208,20 @@ def simplify(value):
     if isinstance(value, dict):
         return simplify(list(value.values()))
     return tuple(map(simplify, value)) if isinstance(value, list | tuple) else value
+
+
+class ResultTimes(Bolt):
+    """Notes how far the results of a feature have come before the last source returns from a silence."""
+
+    def __init__(self, feature, waited_s):
+        self.feature = feature
+        self.waited_s = waited_s
+
+    def execute(self, tup):
+        world = World.current
+        if len(world.returned) < 2:
+            second = tup.time - NOON + self.waited_s
+            world.final_until[self.feature] = max(second, world.final_until.get(self.feature, 0))
 
 
 class Results(Sink):

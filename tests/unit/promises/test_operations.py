@@ -12,8 +12,8 @@ from kit.operations.runs import Run, draw_operations, find_differences
 from kit.operations.sites import VirtualSite
 
 # The jobs for which the operations differ most. In CI, each other job has three operations.
-THOROUGH = ("histories", "seeded", "stateless")
-SQL_JOBS = ("sql", "script")
+THOROUGH = ("histories", "seeded", "stateless", "silent", "returning")
+SQL_JOBS = ("sql", "script", "silent")
 ADVICE = "give it a feature in tests/kit/operations"
 FAILURES = ("crash", "lose_host")
 
