@@ -36,9 +36,10 @@ class TimedConnection(H11Protocol):
 
     def data_received(self, data: bytes) -> None:
         super().data_received(data)
-        if self.cycle is not None and not self.cycle.response_complete:
+        cycle: Any = self.cycle  # of the last request, or None
+        if cycle is not None and not cycle.response_complete:
             self._cancel_closing()
-            self.cycle.scope[IS_WHOLE] = not self.cycle.more_body  # type: ignore[literal-required]
+            cycle.scope[IS_WHOLE] = not cycle.more_body
         else:  # it was a part of the next head, or of a body that has been refused
             self._close_within(HEAD_S if self.conn.trailing_data[0] else KEEP_ALIVE_S)
 
