@@ -11,6 +11,7 @@ from rainband import InvalidTopology, drive_topology
 from rainband.sinks import PrintSink
 from rainband.sources import KafkaSpout, PostgresChanges
 from rainband.streams import StreamBuilder, run_stream
+from rainband.topology.checks.scaling_advice import describe_division
 
 NOON = 1_772_625_600
 FIELDS = ["user", "id", "at"]
@@ -136,9 +137,9 @@ def test_a_table_without_times_refuses_both_options(options):
         builder.create_topology()
 
 
-def build_deduplicated(**options):
-    builder = StreamBuilder("ads")
-    clicks = builder.source(make_topic("clicks")).key_by("id").first(ttl_s=60, name="once", parallelism=2)
+def build_deduplicated(tasks=2, config=None, **options):
+    builder = StreamBuilder("ads", config)
+    clicks = builder.source(make_topic("clicks")).key_by("id").first(ttl_s=60, name="once", parallelism=tasks)
     builder.source(make_topic("orders")).key_by("user").asof_join(clicks.key_by("user"), 0, **options).print()
     return builder.create_topology()
 
@@ -148,3 +149,8 @@ def test_only_with_a_tiebreak_can_the_steps_before_the_table_have_several_tasks(
         assert len(job.plan.tasks["once"]) == 2
     with pytest.raises(InvalidTopology, match="tiebreak="), drive_topology(build_deduplicated()):
         pass
+
+
+def test_the_report_of_a_division_names_the_tiebreak():
+    with drive_topology(build_deduplicated(tasks=None, config={"topology.parallelism": 2})) as job:
+        assert any("once" in line and "pass tiebreak=" in line for line in describe_division(job.plan))

@@ -4,10 +4,22 @@ from random import Random
 
 import pytest
 
-from kit.queries import bag, in_duckdb, moment, random_rows, run, table
+from kit.queries import (
+    append,
+    bag,
+    cluster_to_kill_in,
+    in_duckdb,
+    moment,
+    random_rows,
+    run,
+    table,
+    topology_of,
+    written,
+)
 from rainband import drive_topology
 from rainband.sinks import PrintSink
 from rainband.sql import Query, QueryRefused
+from rainband.sql.planning.aggregation import bounded_over
 
 SPAN = "INTERVAL 6 SECOND"
 LIMITS = {
@@ -17,18 +29,14 @@ LIMITS = {
     f"l.t >= r.t AND l.t - r.t < {SPAN}": "<",
     f"r.t BETWEEN l.t - {SPAN} AND l.t": "<=",
 }
-TOPICS = "".join(
-    f"""CREATE TABLE {name} (id INT, t TIMESTAMPTZ, WATERMARK FOR t AS t - INTERVAL 10 SECOND)
-    WITH (connector = 'kafka', servers = '127.0.0.1:1');"""
-    for name in "lr"
-)
 UNLIMITED = "SELECT l.id, r.id AS partner FROM l ASOF JOIN r ON l.id = r.id AND l.t >= r.t"
 LIMITED = f"{UNLIMITED} AND r.t >= l.t - {SPAN}"
 DEDUPLICATED = "SELECT id FROM r QUALIFY row_number() OVER (PARTITION BY id, t ORDER BY t) = 1"
 
 
-def build(query):
-    return Query(f"SET buckets = 1; {TOPICS} {query}").topology(show=PrintSink())
+def build(folder, query):
+    tables = [table(folder, name, [], delay_s=10, columns="id INT, t TIMESTAMPTZ", follow=True) for name in "lr"]
+    return topology_of(f"SET buckets = 1; {''.join(tables)} {query}")
 
 
 def compare_with_filter(folder, kind, on, comparison, **options):
@@ -61,42 +69,55 @@ def test_tables_without_watermarks_take_a_limit_too(tmp_path):
     "condition",
     [f"r.t <= l.t - {SPAN}", f"r.t >= l.t - {SPAN} AND r.t > l.t - INTERVAL 1 DAY", f"r.t >= l.t - {SPAN} - {SPAN}"],
 )
-def test_another_condition_on_the_times_is_refused_with_the_limit_to_write(condition):
+def test_another_condition_on_the_times_is_refused_with_the_limit_to_write(tmp_path, condition):
     with pytest.raises(QueryRefused, match=r"r\.time >= a\.time - INTERVAL 7 DAY"):
-        build(f"{UNLIMITED} AND {condition}")
+        build(tmp_path, f"{UNLIMITED} AND {condition}")
 
 
-def feed(job, rounds, has_left):
-    """Send 40 new ids in each round, and copies of the last four. Return the size of the state after each."""
+def feed(cluster, running, folder, rounds):
+    """Add 200 ids in each round, and copies of the last four. Return the size of the state after each."""
     sizes = []
-    for first in [40 * number for number in rounds]:
-        job.send("r", *[[number, moment(number)] for number in range(max(0, first - 4), first + 40)])
-        if has_left:
-            job.send("l", *[[number, moment(number + 6 + number % 2)] for number in range(first, first + 40)])
-        job.advance(2)
-        sizes.append(sum(part.state.bytes for part in job.statistics().components.values() if part.state))
+    for first in [200 * number for number in rounds]:
+        numbers = range(first, first + 200)
+        append(folder / "r.jsonl", [{"id": n, "t": moment(n)} for n in [*range(max(0, first - 4), first), *numbers]])
+        append(folder / "l.jsonl", [{"id": n, "t": moment(n + 6 + n % 2)} for n in numbers])
+        cluster.advance(3)
+        sizes.append(sum(part.state.bytes for part in running.statistics().components.values() if part.state))
     return sizes
 
 
+def list_ids(below):
+    return sorted(row[0] for row in written() if row[0] < below)
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize(("query", "step"), [(LIMITED, 2), (DEDUPLICATED, 1)])
-def test_the_state_does_not_grow(query, step):
-    with drive_topology(build(query)) as job:
-        sizes = feed(job, range(8), has_left=query == LIMITED)
-        for name in "lr" if query == LIMITED else "r":
-            job.finish(name)
-        assert sorted(row["id"] for row in job.written()) == list(range(0, 320, step))
+@pytest.mark.parametrize(("query", "step"), [(LIMITED, 2), (DEDUPLICATED, 1)], ids=["join", "deduplication"])
+def test_the_state_does_not_grow(tmp_path, query, step):
+    with cluster_to_kill_in() as cluster:
+        sizes = feed(cluster, cluster.submit(build(tmp_path, query)), tmp_path, range(8))
+    assert list_ids(below=1500) == list(range(0, 1500, step))
     assert max(sizes[5:]) < 1.3 * max(sizes[:3]), sizes
 
 
 @pytest.mark.slow
-def test_a_running_join_can_gain_a_limit():
-    with drive_topology(build(UNLIMITED)) as job:
-        feed(job, range(2), has_left=True)
-        job.deploy(build(LIMITED))
-        sizes = feed(job, range(2, 7), has_left=True)
-        assert [row["id"] for row in job.written() if 80 <= row["id"] < 200] == list(range(80, 200, 2))
-    assert sizes[-1] < max(sizes)
+def test_a_running_join_can_gain_a_limit(tmp_path):
+    with cluster_to_kill_in() as cluster:
+        before = feed(cluster, cluster.submit(build(tmp_path, UNLIMITED)), tmp_path, range(3))
+        after = feed(cluster, cluster.submit(build(tmp_path, LIMITED), replace=True), tmp_path, range(3, 9))
+    assert [number for number in list_ids(below=1700) if number >= 600] == list(range(600, 1700, 2))
+    assert after[-1] < before[-1]
+
+
+@pytest.mark.slow
+def test_a_deduplication_frees_the_ids_that_an_earlier_release_has_kept(tmp_path, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr(bounded_over, "select_unfinished", lambda *arguments: "")
+        without_sweep = build(tmp_path, DEDUPLICATED)
+    with cluster_to_kill_in() as cluster:
+        before = feed(cluster, cluster.submit(without_sweep), tmp_path, range(4))
+        after = feed(cluster, cluster.submit(build(tmp_path, DEDUPLICATED), replace=True), tmp_path, range(4, 6))
+    assert list_ids(below=1100) == list(range(1100))
+    assert after[-1] < before[-1]
 
 
 @pytest.mark.slow
