@@ -72,6 +72,5 @@ def timedeltas_in_seconds(component: object) -> dict[str, Any]:
     """
     own_classes = [kind for kind in type(component).__mro__ if kind.__module__.startswith("rainband.")]
     names = [name for kind in own_classes for name in read_annotations(kind) if name.endswith("_s")]
-    names = [name for name in names if name not in getattr(component, "_keeps_timedeltas", ())]
     given: dict[str, Any] = {name: inspect.getattr_static(component, name, None) for name in names}
     return {name: seconds for name, value in given.items() if (seconds := in_seconds(value)) is not value}

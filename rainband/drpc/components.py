@@ -5,7 +5,7 @@ from __future__ import annotations
 import copy
 import re
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import Any, override
 
 import msgspec
 
@@ -14,7 +14,7 @@ from rainband.drpc.cancels import DROP, CancelledRequests
 from rainband.drpc.link import ServerLinks
 from rainband.errors import EmitRefused, UsageError
 from rainband.state.copying.input_copies import InputCopier
-from rainband.topology.traits.abilities import RequestAbility
+from rainband.topology.traits.spout_abilities import RequestAbility
 
 BEGIN, FINISH = "begin", "finish-"
 REQUEST_ID = re.compile(r"\d+-[0-9a-f]{16}-\d+")
@@ -66,9 +66,11 @@ class RequestSpout(Spout, RequestAbility):
         self.cancelled = self._watch_cancels(context)
         self.servers = ServerLinks(context, self.function, begin)
 
+    @override
     def _name_function(self) -> str:
         return self.function
 
+    @override
     def _watch_cancels(self, context: TopologyContext) -> CancelledRequests:
         return CancelledRequests(context, self.function)
 

@@ -45,6 +45,12 @@ class CustomGrouping:
         raise NotImplementedError(f"{type(self).__name__} must define choose_tasks(values)")
 
 
+class OneTaskGrouping(CustomGrouping):
+    """A built-in grouping that sends all tuples of a sender to one task, whose `index` its `prepare` sets."""
+
+    index: int
+
+
 @dataclass(frozen=True)
 class Grouping:
     """One rule: `kind` (one of KINDS), `fields` for fields and partial_key, `custom` for custom.

@@ -13,6 +13,7 @@ from rainband.topology.graph import Topology
 from rainband.topology.plan import Plan, consumers_of
 from rainband.topology.rules.scheduled_runs import find_reread_components
 from rainband.topology.traits.basis import make_digest
+from rainband.topology.traits.spout_abilities import SourceAbility
 
 
 def with_table_versions(topology: Topology) -> Topology:
@@ -26,8 +27,8 @@ def with_table_versions(topology: Topology) -> Topology:
 
 def _find_versions(topology: Topology, name: str, reread: set[str]) -> dict[str, str]:
     """Return the version of a table for its spout and its `key_by` bolts, or nothing if it must be read again."""
-    spout: Any = topology.components[name]
-    if not hasattr(type(spout), "_list_file_versions"):
+    spout = topology.components[name]
+    if not isinstance(spout, SourceAbility):
         return {}
     uses = _list_uses(topology.plan, name, reread)
     if not uses:

@@ -8,7 +8,7 @@ import threading
 from collections.abc import Callable, Collection, Generator, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import Any
+from typing import Any, override
 from weakref import WeakValueDictionary
 
 from rainband import EventTime, TopologyContext, Tuple, UsageError, Wakeup
@@ -57,6 +57,7 @@ class PushSource(SourceSpout[Model]):
     def _set_event_time(self, event_time: Any) -> None:
         self.event_time = partial(_time_of, event_time) if self.is_whole and not callable(event_time) else event_time
 
+    @override
     def _element_of(self, row: Tuple) -> Any:
         return row[0] if self.is_whole else super()._element_of(row)
 
@@ -68,8 +69,8 @@ class PushSource(SourceSpout[Model]):
         return self.buffer.put(row)
 
     @property
-    def __pushed__(self) -> Buffer:
-        """The rows that a LocalCluster finishes before it closes."""
+    @override
+    def _pushed_rows(self) -> Buffer:
         return self.buffer
 
     def end(self) -> None:

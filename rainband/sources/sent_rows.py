@@ -12,12 +12,14 @@ from rainband.formats.fields import Decoded, Row
 from rainband.formats.json.items import splitter_of
 from rainband.formats.models.runs import convert_instance, is_instance
 from rainband.models import with_remainder
+from rainband.sources.abilities import SentAbility
 from rainband.sources.contract import Block, Damaged, Reader, Source, SourceContext
 from rainband.sources.deletions import Deletions, Tombstone
 from rainband.sources.items import make_item_block
 from rainband.sources.iterables import AsTheyAre
 from rainband.sources.spout import SourceSpout
 from rainband.topology.rows.whole_rows import WHOLE_ROW
+from rainband.topology.traits.abilities import ability
 from rainband.topology.traits.divisions import ONE_PARTITION
 from rainband.topology.traits.source_traits import SourceTraits
 
@@ -53,7 +55,7 @@ class SentSource(Source, Reader):
         number = self.position
         _, record, timestamp = self.log.read()
         self.position = self.log.position
-        if isinstance(record, bytes) and self.spout and hasattr(self.spout.real, "_split_sent"):
+        if isinstance(record, bytes) and self.spout and self.spout.sending._splits_sent:
             return self.spout.split(record, f"sent row {number}")
         whole = Block(
             records=[record],
@@ -68,9 +70,7 @@ class SentSource(Source, Reader):
         return make_item_block(splitter, whole, splitter.split([record]), lambda items, _: list(map(decode, items)))
 
     def _split_letter(self, raw: Any) -> list[Any]:
-        if self.spout and hasattr(self.spout.real, "_split_sent_letter"):
-            return list(self.spout.real._split_sent_letter(self.spout.sent_context, raw))
-        return [raw]
+        return self.spout.sending._split_sent_letter(self.spout.sent_context, raw) if self.spout else [raw]
 
     def decode_again(self, raw: Any, state: Any) -> Decoded:
         return self.spout.decode(raw, state) if self.spout else self.context.decoder.mappings([raw])[0]
@@ -89,9 +89,13 @@ class SentSpout(SourceSpout):
         self.decoder = real.source_context(NO_TASK).decoder
         self.is_whole = isinstance(self.decoder, AsTheyAre)
         self.deletions = real.as_table(False)[1] or Deletions()
-        self.marks_tombstones = getattr(real, "_marks_tombstones", False)
-        has_format = self.decoder.format is not None or hasattr(real, "_split_sent")
-        self.takes_bytes = has_format and not getattr(real, "_has_changes", False)
+        self.marks_tombstones = self.sending._marks_tombstones
+        has_format = self.decoder.format is not None or self.sending._splits_sent
+        self.takes_bytes = has_format and not self.sending._has_changes
+
+    @property
+    def sending(self) -> SentAbility:
+        return ability(self.real, SentAbility)
 
     def source_context(self, task: TopologyContext, without: Collection[str] = ()) -> SourceContext:
         self.decoder = self.real.source_context(task).decoder
@@ -120,7 +124,7 @@ class SentSpout(SourceSpout):
         """Return the records of a file or a request. Their dead letters keep the real source's state, in a list."""
         rows, records, states = [], [], []
         try:
-            for block in self.real._split_sent(self.sent_context, data):
+            for block in self.sending._split_sent(self.sent_context, data):
                 raw = block.raw or block.records.__getitem__
                 for index, row in enumerate(block.decode()):
                     rows.append(self.add_metadata(row))
@@ -138,12 +142,10 @@ class SentSpout(SourceSpout):
     def decode(self, record: Any, state: Any) -> Decoded:
         """Decode a record. `state` is its timestamp, unless it comes from `split`."""
         if isinstance(state, list):
-            return self.add_metadata(self.real._decode_sent(self.sent_context, record, state[0]))
+            return self.add_metadata(self.sending._decode_sent(self.sent_context, record, state[0]))
         self.real.written_at = state
         if isinstance(record, bytes):
-            if hasattr(self.real, "_decode_sent"):
-                return self.add_metadata(self.real._decode_sent(self.sent_context, record, state))
-            return self.add_metadata(self.decoder.decode([record])[0])
+            return self.add_metadata(self.sending._decode_sent(self.sent_context, record, state))
         values = dict(record)
         row: Decoded = None
         if self.deletions.kind_of(record.__getitem__):

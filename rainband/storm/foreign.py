@@ -5,14 +5,14 @@ from __future__ import annotations
 import json
 import logging
 from collections import Counter, deque
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from itertools import takewhile
-from pathlib import Path
-from typing import Any
+from typing import Any, override
 
 from rainband import EmitRefused, FailTuple, Mailbox, MailboxBolt, Spout, TopologyContext, Tuple, ValueRefused
 from rainband.core.clock import SystemClock
 from rainband.storm.values import frozen
+from rainband.topology.traits.spout_abilities import AdapterAbility, DrivenAbility
 
 TICK_ID = "-2"
 LOG_LEVELS = {0: logging.DEBUG, 1: logging.DEBUG, 2: logging.INFO, 3: logging.WARNING, 4: logging.ERROR}
@@ -41,10 +41,9 @@ def fitted(values: Sequence[object], width: int | None) -> Sequence[object]:
     return [*values, *[None] * width][:width]
 
 
-class ForeignBolt(MailboxBolt):
+class ForeignBolt(MailboxBolt, AdapterAbility, DrivenAbility):
     """`held` has the tuples that were passed on and are neither acked nor failed, by id, oldest first."""
 
-    __project__: Path | None = None
     mailbox: Mailbox
 
     def prepare(self, context: TopologyContext) -> None:
@@ -56,7 +55,8 @@ class ForeignBolt(MailboxBolt):
         self.keep_s = 2 * context.config["topology.message.timeout.secs"] if times_out else float("inf")
         self.forget_at = now() + self.keep_s
 
-    def _describe_real_time(self, settings: dict[str, object]) -> str:
+    @override
+    def _describe_real_time(self, settings: Mapping[str, object]) -> str:
         has_ticks = settings.get("topology.tick.tuple.freq.secs")
         return "it handles ticks in its own thread or process, which a step cannot wait for" if has_ticks else ""
 
@@ -113,10 +113,9 @@ class ForeignBolt(MailboxBolt):
         return [self.held[tup_id] for tup_id in ids if tup_id in self.held]
 
 
-class ForeignSpout(Spout):
+class ForeignSpout(Spout, AdapterAbility):
     """`pending` counts the message ids since the component's last start. It hears of no others, as in Storm."""
 
-    __project__: Path | None = None
     mailbox: Mailbox
 
     def open(self, context: TopologyContext) -> None:

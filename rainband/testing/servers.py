@@ -24,7 +24,7 @@ class ServerWait:
         tasks = [task for _, worker in workers for task in worker.wiring.local_spouts.values()]
         reading = [task for task in tasks if task.opened and task.runner.active and not task.exhausted]
         real = [task for task in reading if task.component not in self._stand_ins]
-        return [task for task in real if getattr(task.instance, "_awaits_records", False)]
+        return [task for task in real if task.reading._awaits_records]
 
     def pause(self, seconds: float) -> bool:
         """Let real time pass if such a task has got nothing since the last call. Returns whether one has."""

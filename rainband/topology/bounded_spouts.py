@@ -10,7 +10,7 @@ from rainband.topology.code import snapshot
 from rainband.topology.code.bytecode import never_finishes
 from rainband.topology.components import overrides
 from rainband.topology.declared import DeclaredComponent
-from rainband.topology.traits.source_traits import describe_source
+from rainband.topology.traits.spout_abilities import describe_source
 
 OWN_COPY = "Give it a method bounded(self, rows_max) that returns a spout for such a run"
 NOT_RESUMED = "Use --for instead of --bounded, or give a lake table catch_up instead of follow"

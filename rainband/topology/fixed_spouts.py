@@ -7,7 +7,7 @@ from dataclasses import replace
 from heapq import merge
 from itertools import chain
 from math import inf
-from typing import Any
+from typing import Any, override
 
 from rainband.errors import InvalidTopology, did_you_mean
 from rainband.models import values_by_field
@@ -19,11 +19,13 @@ from rainband.topology.event_times import field_of, seconds_of
 from rainband.topology.plan import REPORTS_ONLY
 from rainband.topology.rows.row_times import event_time_of
 from rainband.topology.streams import DEFAULT, Outputs
+from rainband.topology.traits.abilities import ability
 from rainband.topology.traits.source_traits import SourceTraits
+from rainband.topology.traits.spout_abilities import RowAbility, SourceAbility
 from rainband.topology.traits.stateful import is_schedule
 
 
-class FixedRows(Spout):
+class FixedRows(Spout, SourceAbility):
     """Emits `(stream, values)` rows. Each task emits every n-th row, with the index of the row as message id.
 
     `allowed` says how many more rows it may emit for now, or None for all. Where a test feeds rows one at a time, the
@@ -31,17 +33,20 @@ class FixedRows(Spout):
     """
 
     rank = 0
-    _is_schedule = False
-    _wall_clock_delay_s = None  # only the rows move the watermark of a test
 
     def __init__(self, rows: list[tuple[str, tuple[object, ...]]], outputs: Outputs) -> None:
         self.rows = rows
         self.outputs = outputs
         self.allowed: int | None = None
 
+    @override
     def _describe_source(self) -> SourceTraits:
         """A test that passes rows to a deploy wants them emitted."""
         return SourceTraits(has_only_new_rows=True)
+
+    @override
+    def _find_wall_clock_delay_s(self, usual_s: float | None) -> None:
+        """Only the rows move the watermark of a test."""
 
     def open(self, context: TopologyContext) -> None:
         self.step = len(context.tasks())
@@ -115,7 +120,7 @@ def _flat(spout: DeclaredComponent, rows: Mapping[str, Any], event_time: object)
                 problems.append(f"sources[{spout.id!r}]: row {number} lacks the fields {missing}")
             elif named is not None:
                 values = tuple([named[field] for field in stream.fields])
-                original: Any = spout.snapshot.original
+                original = ability(spout.snapshot.original, RowAbility)
                 flat.append((name, original._row_of(row, values) if stream.has_remainder else values))
             elif isinstance(row, (str, bytes, bytearray, memoryview)) or not isinstance(row, Sequence):
                 problems.append(f"sources[{spout.id!r}]: row {number} is {row!r:.80}: write [{row!r:.80}]")

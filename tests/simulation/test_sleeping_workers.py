@@ -25,6 +25,7 @@ from kit.placed import LONG
 from rainband import Bolt, ListState, LocalCluster, State, StatefulBolt, TopologyBuilder, Tumbling, WindowedBolt
 from rainband.local import engine
 from rainband.sources import Reader, Source, SourceSpout, Wakeup
+from rainband.sources.abilities import ReaderAbility
 from rainband.worker.host_interface import Surroundings
 from rainband.worker.spouts.source_sleep import GATHER_S
 from rainband.worker.task_watermarks import REFRESH_S
@@ -55,7 +56,7 @@ class Log(Source):
         return reader
 
 
-class LogReader(Reader):
+class LogReader(Reader, ReaderAbility):
     def __init__(self, source, name, position):
         self.source, self.name, self.position = source, name, position
         self.opened_at = WORLD.clock.now()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, override
 
 from apache_beam.transforms.window import GlobalWindow
 from apache_beam.utils.windowed_value import create
@@ -14,6 +14,7 @@ from rainband.beam.operators.operator import StageOperator
 from rainband.beam.stages import Kind
 from rainband.beam.times import MIN, micros_of
 from rainband.topology.traits.source_traits import SourceTraits
+from rainband.topology.traits.spout_abilities import SourceAbility
 
 
 class Stateless(StageOperator):
@@ -71,7 +72,7 @@ class Impulse(ReliableSpout):
         self.has_emitted = position
 
 
-class Vacancy(Spout):
+class Vacancy(Spout, SourceAbility):
     """Takes the position of a side input that an update has removed. Its end wakes the elements that waited for it."""
 
     outputs = ("at",)
@@ -80,6 +81,7 @@ class Vacancy(Spout):
         if is_dated:
             self.event_time = earliest
 
+    @override
     def _describe_source(self) -> SourceTraits:
         return SourceTraits(has_only_new_rows=True)  # it has none that an update could repeat
 

@@ -7,7 +7,7 @@ import threading
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
-from typing import NamedTuple
+from typing import NamedTuple, override
 
 from rainband import UsageError
 from rainband.connectors.addresses import HTTP, Address, Server, checked_count, token_headers
@@ -85,6 +85,7 @@ class HttpSink(MessageSink):
     def connect(self, server: Server) -> Sender:
         return Poster(self, server, self.headers | token_headers(self.context, self.token_secret, self.token_header))
 
+    @override
     def _merged_rows_max(self) -> int:
         return self.batch_rows
 

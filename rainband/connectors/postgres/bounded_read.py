@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextlib import ExitStack, closing
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, override
 
 import psycopg
 
@@ -11,6 +11,7 @@ from rainband.connectors.postgres.catalog import Catalog, connect
 from rainband.connectors.postgres.pgoutput import lsn_number
 from rainband.connectors.postgres.publication import Publication
 from rainband.connectors.postgres.snapshot import Snapshot
+from rainband.sources.abilities import ReaderAbility
 from rainband.sources.contract import Block, Reader
 
 if TYPE_CHECKING:
@@ -19,7 +20,7 @@ if TYPE_CHECKING:
 END_OF_LOG = "SELECT (CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_lsn() END)::text"
 
 
-class PresentReader(Reader):
+class PresentReader(Reader, ReaderAbility):
     """Its position has the last key of each table by its oid, or None after the last."""
 
     def __init__(self, source: ChangeSource, position: tuple[tuple[int, object], ...] | None) -> None:
@@ -58,6 +59,7 @@ class PresentReader(Reader):
         return self.source.block_of(rows) if rows else ()
 
     @property
+    @override
     def _is_in_snapshot(self) -> bool:
         return not self.ended
 

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import timedelta
 from itertools import chain, islice
-from typing import Any
+from typing import Any, override
 
 from msgspec import UNSET
 
@@ -126,6 +126,7 @@ class RedisSink(TableSink):
             self._start_table(context)
 
     @property
+    @override
     def _table_name(self) -> str:
         return f"{self.name}:*" if self.key else self.name
 

@@ -160,8 +160,14 @@ class ItemSplitter:
         return fields
 
 
+class SplittingFormat:
+    """A format whose messages may hold several items."""
+
+    _item_splitter: ItemSplitter | None = None
+
+
 def splitter_of(format: object) -> ItemSplitter | None:
-    return getattr(format, "_item_splitter", None)
+    return format._item_splitter if isinstance(format, SplittingFormat) else None
 
 
 def parse_path(path: object) -> list[str]:

@@ -13,6 +13,8 @@ from rainband.local.storage import DirectoryStorage
 from rainband.records.placement import TopologyStatus
 from rainband.records.requests import ListTopologies
 from rainband.records.statistics import Topologies
+from rainband.topology.traits.abilities import ability
+from rainband.topology.traits.spout_abilities import ReadingAbility
 from rainband.worker.worker import Worker
 
 if TYPE_CHECKING:
@@ -37,7 +39,7 @@ def finish_pushed_rows(cluster: LocalCluster, patience_s: float) -> None:
 
 def _jobs_with_pushed_rows(engine: Engine) -> list[ClosingJob]:
     buffers = {
-        topology_id: [found for one in submitted.topology.parts() if (found := getattr(one, "__pushed__", None))]
+        topology_id: [rows for one in submitted.topology.parts() if (rows := ability(one, ReadingAbility)._pushed_rows)]
         for topology_id, submitted in engine.submitted_topologies.items()
     }
     if not any(buffers.values()):
@@ -85,7 +87,7 @@ class ClosingJob:
     def has_read_all(self, workers: list[Worker]) -> bool:
         """After `end()`, the spout must also have seen the end, so that the last windows close."""
         for spout in [spout for worker in workers for spout in worker.wiring.local_spouts.values()]:
-            buffer = getattr(spout.instance, "__pushed__", None)
+            buffer = spout.reading._pushed_rows
             if buffer is not None and buffer.has_ended and not spout.exhausted:
                 return False
         if _awaits_on_end(workers):

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Any
+from collections.abc import Mapping, Sequence
+from typing import Any, override
 
 from rainband import TopologyContext, Tuple
 from rainband.storm.foreign import TICK_ID, ForeignBolt, ForeignSpout, now
@@ -34,7 +34,8 @@ class StreamparseBolt(ForeignBolt):
         self.ticks_sent = self.ticks_done = 0
         self.running = RunningComponent(self, self.named.kind, self.inline)
 
-    def _describe_real_time(self, settings: dict[str, object]) -> str:
+    @override
+    def _describe_real_time(self, settings: Mapping[str, object]) -> str:
         if issubclass(self.named.kind, components.TicklessBatchingBolt):
             return "a TicklessBatchingBolt times its batches by the real clock"
         return "" if self.inline else super()._describe_real_time(settings)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from operator import itemgetter
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, override
 
 from rainband import InvalidTopology, TopologyContext, Tuple, UsageError
 from rainband.core.hints import read_annotations
@@ -67,6 +67,7 @@ class EnrichSteps(Steps, EnrichBolt):
     checks_call_options = True
 
     @property
+    @override
     def _warns_of_lookups(self) -> bool:
         has_cache = bool(self.cache_rows and (self.cache_s or self._asking.get("cache_miss_s")))
         return has_cache and REPEATED_LOOKUPS not in self.ignore_warnings

@@ -10,7 +10,8 @@ import inspect
 from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
-from rainband import CustomGrouping, TopologyContext
+from rainband import TopologyContext
+from rainband.groupings.specs import OneTaskGrouping
 from rainband.messaging.codec.values import check_value
 from rainband.streams.elements import packed
 from rainband.streams.graph.functions import name_of, without_partial
@@ -25,12 +26,12 @@ NOT_SENDABLE = (
 )
 
 
-class ForwardGrouping(CustomGrouping):
+class ForwardGrouping(OneTaskGrouping):
     """Each task sends all its results to one task, so they stay in order however many tasks there are."""
 
     def prepare(self, context: TopologyContext, tasks: Sequence[int]) -> None:
-        self._forwards_to = context.task_index % len(tasks)
-        self.chosen = [tasks[self._forwards_to]]
+        self.index = context.task_index % len(tasks)
+        self.chosen = [tasks[self.index]]
 
     def choose_tasks(self, values: tuple[Any, ...]) -> list[int]:
         return self.chosen

@@ -6,7 +6,7 @@ import inspect
 from collections.abc import Callable, Mapping, Sequence
 from copy import deepcopy
 from functools import partial
-from typing import Any
+from typing import Any, override
 
 from rainband import InPlaceState, InvalidTopology, State, Tuple
 from rainband.streams.elements import keeps_values
@@ -18,14 +18,15 @@ from rainband.streams.running.call_cache import awaited
 from rainband.streams.running.keyed_steps import AsyncByKeyOperator, check_call_options
 from rainband.streams.running.state_operator import InPlaceOperator, StateOperator, checked_pair, next_state
 from rainband.streams.running.stateful import Sortable
+from rainband.topology.traits.abilities import PreviewAbility
+from rainband.topology.traits.attachments import list_served
 from rainband.topology.traits.order_roles import OrderFacts
 
 
-class MapWithState(Sortable, operator=StateOperator):
+class MapWithState(Sortable, PreviewAbility, operator=StateOperator):
     """A key whose `state` is None has none, and gets a new one from `start`."""
 
     state = State[Any](None)
-    _served: Sequence[Any] = ()
     _slow_state_cure = "Pass in_place=True to map_with_state, which makes it an InPlaceState."
 
     def __init__(self, function: Callable[[Any, Any], Any], start: Any, ttl_s: float | None) -> None:
@@ -34,15 +35,18 @@ class MapWithState(Sortable, operator=StateOperator):
         self.state = State(None, ttl_s=ttl_s)
 
     @property
+    @override
     def _must_choose_order(self) -> bool:
         return self.in_order is None
 
+    @override
     def _describe_order(self, input_streams: Sequence[str]) -> OrderFacts:
         return OrderFacts(may_pass_rows=True)
 
     def functions(self) -> list[Any]:
         return [self.function]
 
+    @override
     def _preview(self, tup: Tuple) -> None:
         self.state, _ = next_state(self.function, self.start, self.state, self.chain.read(tup))
 
@@ -118,7 +122,7 @@ def add_served(bolt: MapWithState, serves: Sequence[Any]) -> None:
 def tell_key(bolt: Any, key_by: Step) -> None:
     """Tell a bolt that serves functions how to find the key of a request, and which model its elements have."""
     key_step = key_by.key_step
-    if getattr(bolt, "_served", ()):
+    if list_served(bolt):
         if fields_read_by(key_step.function):
             bolt._input_model = key_step.inputs[0].shape.of
         else:

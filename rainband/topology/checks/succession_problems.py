@@ -8,7 +8,8 @@ from rainband.errors import UsageError, did_you_mean
 from rainband.topology.declared import Declaration
 from rainband.topology.plan import Plan
 from rainband.topology.rules.succession import find_held_bolts, is_history, list_histories
-from rainband.topology.traits.source_traits import CHANGES_ONLY, describe_source
+from rainband.topology.traits.source_traits import CHANGES_ONLY
+from rainband.topology.traits.spout_abilities import SourceAbility, describe_source
 
 
 def find_unknown_histories(plan: Plan) -> Iterator[str]:
@@ -49,7 +50,7 @@ def find_missing_inputs(declaration: Declaration, plan: Plan) -> Iterator[str]:
     """Yield a problem for each spout that has nothing to read. A history may have finished, and lost its archive."""
     for declared in declaration.components:
         spout = declared.snapshot.original
-        if hasattr(spout, "_check_input") and not is_history(plan, declared.id):
+        if isinstance(spout, SourceAbility) and not is_history(plan, declared.id):
             try:
                 spout._check_input()
             except UsageError as error:

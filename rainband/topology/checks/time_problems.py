@@ -10,6 +10,7 @@ from rainband.topology.checks.class_mistakes import is_ignored, may_backdate, us
 from rainband.topology.checks.time_warnings import is_join, list_next_timed_bolts
 from rainband.topology.declared import Declaration, DeclaredComponent
 from rainband.topology.plan import ComponentPlan, Plan
+from rainband.topology.traits.abilities import StepAbility, ability
 from rainband.topology.traits.stateful import awaits
 
 
@@ -50,7 +51,7 @@ def _find_async_timers(declared: DeclaredComponent, bolt: ComponentPlan) -> Iter
 
 def _find_batch_times(declared: DeclaredComponent, plan: Plan) -> Iterator[str]:
     """A query that keeps rows without a window, as DISTINCT does, loses the event time of each row."""
-    if not getattr(declared.snapshot.original, "_has_batch_times", False):
+    if not ability(declared.snapshot.original, StepAbility)._has_batch_times:
         return
     if any(spout.dated and declared.id in plan.downstream(spout.id) for spout in plan.components.values()):
         for name in list_next_timed_bolts(plan, declared.id):

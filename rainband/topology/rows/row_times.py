@@ -11,6 +11,7 @@ from rainband.errors import ValueRefused, describe_error
 from rainband.models import ModelRow
 from rainband.topology.event_times import EventTime
 from rainband.topology.streams import DEFAULT
+from rainband.topology.traits.attachments import find_element_maker
 from rainband.topology.tuples import Tuple, restored_tuple
 
 ANY_FIELD = EventTime("FIELD")
@@ -36,11 +37,11 @@ def takes_row(event_time: object) -> bool:
 
 
 class RowTime:
-    """Calls the function of a spout with a Tuple, or with the element that the spout's `_element_of` makes of it."""
+    """Calls the function of a spout with a Tuple, or with the element that a stream or its model makes of it."""
 
     def __init__(self, spout: Any, component: str, streams: Mapping[str, Any]) -> None:
         self.function: Callable[[Any], object] = spout.event_time
-        self.element_of: Callable[[Tuple], Any] | None = getattr(spout, "_element_of", None)
+        self.element_of = find_element_maker(spout)
         dated = [DEFAULT] if DEFAULT in streams else streams
         self.examples = {name: Tuple.of((), streams[name].fields, component, name) for name in dated}
 

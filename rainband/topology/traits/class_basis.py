@@ -10,6 +10,7 @@ from rainband.topology.components import StatefulBolt, operator_of
 from rainband.topology.declared import DeclaredComponent
 from rainband.topology.streams import DEFAULT
 from rainband.topology.traits import stateful
+from rainband.topology.traits.abilities import JoinAbility, ability
 from rainband.topology.traits.basis import Basis
 
 TIMER_CALLBACKS = ("on_timer", *stateful.OTHER_TIMERS)
@@ -42,7 +43,7 @@ def _list_timer_callbacks(bolt: Any) -> tuple[str, ...]:
 
 
 def _find_table(bolt: Any) -> tuple[str, ...]:
-    table = getattr(bolt, "table", "") if getattr(bolt, "_is_join", False) else ""
+    table = getattr(bolt, "table", "") if ability(bolt, JoinAbility)._is_join else ""
     if isinstance(table, str):
         return (table, DEFAULT) if table else ()
     return tuple(table) if isinstance(table, tuple) else ()

@@ -6,6 +6,8 @@ from rainband.core.fingerprints.callees import fingerprint_model
 from rainband.topology import streams
 from rainband.topology.components import ReliableSpout
 from rainband.topology.plan import StreamPlan
+from rainband.topology.traits.abilities import RecordAbility, ability
+from rainband.topology.traits.spout_abilities import RowAbility
 
 
 def streams_of(component: object) -> tuple[dict[str, StreamPlan], list[str]]:
@@ -15,8 +17,8 @@ def streams_of(component: object) -> tuple[dict[str, StreamPlan], list[str]]:
         if streams.DEAD_LETTERS in declared:
             problems.append(f"outputs has the stream '{streams.DEAD_LETTERS}', which every ReliableSpout already has")
         declared[streams.DEAD_LETTERS] = StreamPlan(streams.DEAD_LETTER_FIELDS)
-        if (model := getattr(component, "_carried_model", None)) and (default := declared.get(streams.DEFAULT)):
+        if (model := ability(component, RowAbility)._carried_model) and (default := declared.get(streams.DEFAULT)):
             declared[streams.DEFAULT] = StreamPlan(default.fields, default.direct, fingerprint_model(model))
-    for name in getattr(component, "_record_streams", ()):
+    for name in ability(component, RecordAbility)._record_streams:
         declared[name] = StreamPlan(declared[name].fields, model=streams.RECORD_MODEL)
     return dict(sorted(declared.items())), problems

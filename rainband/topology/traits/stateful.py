@@ -16,6 +16,8 @@ from rainband.topology.components import (
 from rainband.topology.plan import StreamPlan
 from rainband.topology.state import declarations_of
 from rainband.topology.streams import DEFAULT
+from rainband.topology.traits.abilities import ability
+from rainband.topology.traits.spout_abilities import SourceAbility
 
 LETTER_FIELDS = ("component", "stream", "values", "retries", "reason")
 LETTERS = StreamPlan(LETTER_FIELDS)
@@ -79,11 +81,11 @@ def wall_clock_delay_s(component: object) -> float | None:
     """How far the watermark of a spout trails the wall clock. None if only its rows move it, as with event times."""
     if not isinstance(component, Spout):
         return None
-    return getattr(component, "_wall_clock_delay_s", None if is_dated(component) else 0.0)
+    return ability(component, SourceAbility)._find_wall_clock_delay_s(None if is_dated(component) else 0.0)
 
 
 def is_schedule(component: object) -> bool:
-    return isinstance(component, Spout) and getattr(component, "_is_schedule", False)
+    return ability(component, SourceAbility)._is_schedule
 
 
 def states_of(component: object) -> dict[str, bool]:

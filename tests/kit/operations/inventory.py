@@ -12,7 +12,8 @@ from kit.operations import connectors
 from kit.operations.systems import Systems
 from rainband import Spout, StatefulBolt, declarations_of, sources, streams
 from rainband.topology.state import StateDeclaration
-from rainband.topology.traits.source_traits import SourceTraits, describe_source
+from rainband.topology.traits.source_traits import SourceTraits
+from rainband.topology.traits.spout_abilities import describe_source
 from rainband.windows import kinds
 
 STATEFUL_LIBRARIES = ("aggregates", "joins", "patterns", "streams", "tables", "windows")

@@ -17,6 +17,7 @@ from rainband.records.tallies import Tally
 from rainband.runtime.health.new_errors import Blame, Deploy, fingerprints_of
 from rainband.sinks import PrintSink
 from rainband.topology.traits.source_traits import SourceTraits
+from rainband.topology.traits.spout_abilities import SourceAbility
 
 PER_S = 12
 VIEWS = {}
@@ -42,7 +43,7 @@ class Log(Feed):
         self.n = position
 
 
-class Slot(Log):
+class Slot(Log, SourceAbility):
     def _describe_source(self):
         return SourceTraits(forgets_committed=True)
 

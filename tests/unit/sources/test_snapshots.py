@@ -7,12 +7,13 @@ from kit.restless import restless
 from kit.snapshots import DAYS, VISITS, count_in_stream
 from rainband import LocalCluster
 from rainband.sources import Reader, Source, SourceSpout
+from rainband.sources.abilities import ReaderAbility
 
 TABLE = []
 SERVER = {}
 
 
-class Copying(Reader):
+class Copying(Reader, ReaderAbility):
     def __init__(self, position):
         self.position = position or 0
         self.has_copied = False

@@ -7,7 +7,8 @@ import pytest
 from kit.queries import topology_of
 from rainband.sources import KafkaSpout, MqttSpout, PostgresChanges, RabbitSpout, SocketSpout, SqsSpout
 from rainband.topology.traits.divisions import DIVIDES, ONE_PARTITION
-from rainband.topology.traits.source_traits import SourceTraits, describe_source
+from rainband.topology.traits.source_traits import SourceTraits
+from rainband.topology.traits.spout_abilities import describe_source
 
 URL = "postgresql://localhost/shop"
 SLOT = SourceTraits(

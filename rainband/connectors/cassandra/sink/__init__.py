@@ -11,7 +11,7 @@ import struct
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from itertools import tee
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, override
 
 from msgspec import UNSET
 
@@ -104,6 +104,7 @@ class CassandraSink(TableSink):
             self._cassandra = None
 
     @property
+    @override
     def _table_name(self) -> str:
         return self.table
 

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import partial
 from operator import attrgetter
+from typing import override
 from uuid import uuid4
 
 from rainband import Batch, FailTuple, RainbandError, TopologyContext, Tuple, UsageError
@@ -163,6 +164,7 @@ class ClickHouseSink(TableSink):
             self._clickhouse = None
 
     @property
+    @override
     def _table_name(self) -> str:
         return self.table
 

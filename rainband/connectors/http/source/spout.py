@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from ipaddress import ip_address
 from operator import attrgetter
-from typing import Any, ClassVar, cast
+from typing import Any, ClassVar, cast, override
 
 from rainband import EventTime, UsageError, Wakeup
 from rainband.connectors.addresses import checked_count, tls_files
@@ -17,6 +17,7 @@ from rainband.errors.kinds import with_reason
 from rainband.formats import Csv, Format, Json
 from rainband.formats.fields import Decoded
 from rainband.formats.kinds import uses_registry
+from rainband.sources.abilities import SentAbility
 from rainband.sources.contract import Block, Reader, SourceContext
 from rainband.sources.messages import MessageSource, MessageSpout, Metadata, QueueReader
 from rainband.sources.spout import Model
@@ -26,7 +27,7 @@ from rainband.topology.traits.source_traits import SourceTraits
 PATIENCE_S = 1.0  # many senders give up after a few seconds, and send the same rows again
 
 
-class WebhookSpout(MessageSpout[Model]):
+class WebhookSpout(MessageSpout[Model], SentAbility):
     """Listens on `host` and `port` for HTTP POSTs to `path`, and responds with 200 once their rows are safe.
 
     A body is a JSON object, a JSON array or JSON lines, unless you set `format`, and is limited to `max_bytes`. While
@@ -35,6 +36,8 @@ class WebhookSpout(MessageSpout[Model]):
     `tls` specifies the certificate files for HTTPS. `metadata` can add the fields "headers", "query" or "timestamp".
     `outputs`, `of` and `event_time` work as in `SourceSpout`.
     """
+
+    _splits_sent = True
 
     def __init__(
         self,
@@ -65,14 +68,17 @@ class WebhookSpout(MessageSpout[Model]):
         source.blocking = uses_registry(format)
         super().__init__(source, outputs, of, format or Json(), metadata, event_time)
 
-    def _split_sent(self, context: SourceContext, body: bytes) -> list[Block]:
+    @override
+    def _split_sent(self, context: SourceContext, data: bytes) -> list[Block]:
         """Read the bytes that a test sends as the body of a request."""
-        records = records_of(body, context.decoder.format, context.decoder.fields)
+        records = records_of(data, context.decoder.format, context.decoder.fields)
         return [self._bare_source(context).block(records, records, str)]
 
+    @override
     def _split_sent_letter(self, context: SourceContext, raw: Any) -> list[Any]:
         return self._bare_source(context)._split_letter(raw)
 
+    @override
     def _decode_sent(self, context: SourceContext, raw: Any, state: Any) -> Decoded:
         return self._bare_source(context).decode([raw])[0]
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from itertools import compress, groupby
 from math import inf
 from operator import attrgetter, not_
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, override
 
 from rainband import UsageError, Wakeup
 from rainband.connectors.kafka.connection import release
@@ -27,6 +27,7 @@ from rainband.connectors.kafka.source.waiting import Waiter
 from rainband.errors.extras import missing_extra
 from rainband.formats.fields import Decoded
 from rainband.runtime.compatibility.source_changes import start_text
+from rainband.sources.abilities import ReaderAbility
 from rainband.sources.contract import Block, Reader, Source, SourceContext
 from rainband.sources.items import limit_messages
 from rainband.topology.traits.divisions import DIVIDES
@@ -281,7 +282,7 @@ class KafkaSource(Source):
             users_own(error)
 
 
-class KafkaReader(Reader):
+class KafkaReader(Reader, ReaderAbility):
     """`messages` have arrived but were not read. `end` is the offset behind them, if the partition has no more."""
 
     def __init__(self, source: KafkaSource, name: str, position: Position) -> None:
@@ -331,6 +332,7 @@ class KafkaReader(Reader):
         is_fetching = self.is_assigned and self.is_checked and self.error is None
         return is_fetching and self.source.emptied_at == self.source.context.now()
 
+    @override
     def _park_until_news(self, on_news: Callable[[str], None]) -> bool:
         """Whether a read would find and change nothing until `on_news` is called with the partition's name."""
         self.on_news = on_news

@@ -7,7 +7,7 @@ from contextlib import closing
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
-from typing import Any, Self
+from typing import Any, Self, override
 
 from rainband import EventTime, TopologyContext, UsageError
 from rainband.connectors.addresses import settings_in
@@ -69,6 +69,7 @@ class LakeSpout(SourceSpout[Model]):
         source = self._lake_source
         return self, Deletions(op_field=source.op_field) if source.key else None
 
+    @override
     def _follows_output_of(self, sink: Any) -> str:
         source = self._lake_source
         written = set(sink.writes_to() if hasattr(sink, "writes_to") else ())

@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from itertools import groupby
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple, override
 
 from msgspec import UNSET
 
@@ -108,6 +108,7 @@ class MongoSink(TableSink):
         self._start_table(context)
 
     @property
+    @override
     def _table_name(self) -> str:
         return self.collection
 

@@ -18,7 +18,7 @@ from dataclasses import astuple, dataclass
 from datetime import datetime
 from itertools import compress
 from math import inf
-from typing import Any
+from typing import Any, override
 
 import bson
 from pymongo.errors import OperationFailure
@@ -34,6 +34,7 @@ from rainband.connectors.mongodb.source.stream import (
     time_in,
     timestamp_of,
 )
+from rainband.sources.abilities import ReaderAbility
 from rainband.sources.contract import Block, Reader
 
 ROUND_S = 10.0
@@ -69,7 +70,7 @@ class Known:
         return bson.decode(bytes.fromhex(self.last or ""), codec)["_id"]
 
 
-class ChangeReader(Reader):
+class ChangeReader(Reader, ReaderAbility):
     """`event` has the time and the collection of the last event. `copy_time` is that of the present round, or 0."""
 
     def __init__(self, source: MongoSource, position: Any) -> None:
@@ -111,9 +112,11 @@ class ChangeReader(Reader):
         return self.source.block_of(changes) if changes else ()
 
     @property
+    @override
     def _is_in_snapshot(self) -> bool:
         return bool(self._unfinished())
 
+    @override
     def _take_complete_time(self) -> float | None:
         """Even an empty batch says how far the server has searched its oplog, in which an idle primary writes too."""
         second = timestamp_of(self.stream.complete_until).time

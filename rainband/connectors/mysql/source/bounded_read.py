@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from contextlib import ExitStack, closing
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, override
 
 from rainband.connectors.mysql.source.catalog import Catalog
 from rainband.connectors.mysql.source.snapshot import CHUNK_ROWS, Key, estimate_rows, read_chunk
+from rainband.sources.abilities import ReaderAbility
 from rainband.sources.contract import Block, Reader
 
 if TYPE_CHECKING:
@@ -15,7 +16,7 @@ if TYPE_CHECKING:
 IN_INDEX_ORDER = ("", None)  # in a position, unless release 0.7.0 began its tables, in ascending order
 
 
-class PresentReader(Reader):
+class PresentReader(Reader, ReaderAbility):
     """Reads all tables in one transaction. Its position has the last key of each, or None after the last."""
 
     def __init__(self, source: MySqlSource, position: Any) -> None:
@@ -44,6 +45,7 @@ class PresentReader(Reader):
         return self.source.block_of(chunk.rows) if chunk.rows else ()
 
     @property
+    @override
     def _is_in_snapshot(self) -> bool:
         return not self.ended
 

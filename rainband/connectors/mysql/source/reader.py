@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from contextlib import ExitStack, closing
 from itertools import compress
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, override
 
 from rainband import UsageError, Wakeup
 from rainband.connectors.mysql.source.binlog import Place, Statement, UnreadableLog
@@ -24,6 +24,7 @@ from rainband.connectors.mysql.source.renames import DROPPED, Moves, follow_move
 from rainband.connectors.mysql.source.servers import log_server
 from rainband.connectors.mysql.source.snapshot import CHUNK_ROWS, Chunk, are_up_to, estimate_rows, key_of, read_chunk
 from rainband.connectors.mysql.source.statements import Effect, Kind
+from rainband.sources.abilities import ReaderAbility
 from rainband.sources.capture.changes import DELETE, TRUNCATE, Change, Relation, Transaction
 from rainband.sources.contract import Block, Reader
 from rainband.sources.messages import Trickle
@@ -41,7 +42,7 @@ HAPPENINGS = {
 }
 
 
-class ChangeReader(Reader):
+class ChangeReader(Reader, ReaderAbility):
     """Reads the snapshot of its source's tables, and all changes to them."""
 
     unsure_until = 0  # the log has whole rows, so no value is ever newer than its transaction
@@ -115,6 +116,7 @@ class ChangeReader(Reader):
         return Wakeup(readable=self.log.stream.socket.fileno())
 
     @property
+    @override
     def _is_in_snapshot(self) -> bool:
         return bool(self._uncopied())
 

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
 from hashlib import blake2b
-from typing import Any
+from typing import Any, override
 from urllib.parse import quote
 
 import msgspec
@@ -175,6 +175,7 @@ class SearchSink(TableSink):
             self._search = None
 
     @property
+    @override
     def _table_name(self) -> str:
         return self.index
 

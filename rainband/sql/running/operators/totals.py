@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from decimal import Decimal
 from itertools import islice
-from typing import Any
+from typing import Any, override
 
 import numpy as np
 import pyarrow as pa
@@ -167,5 +167,6 @@ class Totals(StageBolt, operator=TotalsOperator):
     totals = MapState[str, tuple[Any, ...]]()
     version = State(0)
 
+    @override
     def _is_running_aggregate(self) -> bool:
         return True

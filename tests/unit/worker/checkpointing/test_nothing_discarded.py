@@ -21,6 +21,7 @@ from rainband.runtime.compatibility.source_changes import covers_start
 from rainband.sinks import PrintSink
 from rainband.sources import KafkaSpout
 from rainband.streams import StreamBuilder
+from rainband.topology.traits.spout_abilities import SourceAbility
 from rainband.worker.checkpointing.restore.edited_keys import RowKeys
 from rainband.worker.letters.letter import Letter
 
@@ -107,7 +108,7 @@ def test_waiting_rows_stay_if_a_dropped_spout_does_not_return_to_them(cluster, c
     assert WORLD["sorted"] == [1, 2]
 
 
-class LikeKafka(Appended):
+class LikeKafka(Appended, SourceAbility):
     """Describes itself as a Kafka spout does, and needs no broker."""
 
     event_time = "at"

@@ -1,0 +1,109 @@
+"""A user's class may use any private name that rainband uses, for a value or for a method."""
+
+import re
+from functools import cache
+from pathlib import Path
+
+import pytest
+
+import rainband
+from rainband import Bolt, LocalCluster, ReliableSpout, Sink, State, StatefulBolt, TopologyBuilder, drive_topology
+from rainband.drpc import serve
+from rainband.tables import EnrichBolt
+
+WRITTEN = []
+
+
+@cache
+def list_private_names():
+    """Return each name in the package with one leading underscore, and the special names of adapters."""
+    texts = [path.read_text() for path in Path(rainband.__file__).parent.rglob("*.py")]
+    return {*re.findall(r"\b_[a-z]\w*", "".join(texts)), "__project__", "__ignores_fail__"}
+
+
+class Numbers(ReliableSpout):
+    outputs, n = ("n", "at"), 0
+
+    def event_time(self, row):
+        return row["at"]
+
+    def next_tuple(self):
+        self.n += 1
+        self.emit([self.n, self.n], message_id=self.n)
+        if self.n == 3:
+            self.finish()
+
+
+class Names:
+    def __call__(self, keys):
+        return {key: {"name": f"number {key}"} for key in keys}
+
+
+class Pass(Bolt):
+    outputs = ("n", "name")
+
+    def execute(self, tup):
+        self.emit([tup["key"], tup["right"]["name"]])
+
+
+class Total(StatefulBolt):
+    outputs = ("name", "total")
+    total = State(0)
+
+    def execute(self, tup):
+        self.total += tup["n"]
+        self.emit([tup["name"], self.total])
+
+
+class Served(Total):
+    @serve
+    def read(self, request):
+        return self.total
+
+
+class Keep(Sink):
+    def write(self, tups, batch):
+        WRITTEN.extend(tuple(tup.values) for tup in tups)
+
+
+def fail(self):
+    raise AssertionError("the engine has called a private method of the user")
+
+
+def with_methods(kind):
+    return type(kind.__name__, (kind,), dict.fromkeys(list_private_names(), fail))()
+
+
+def with_values(kind):
+    component = kind()
+    vars(component).update(dict.fromkeys(list_private_names(), 7))
+    return component
+
+
+def build(make, total=Total):
+    builder = TopologyBuilder("job")
+    builder.set_spout("numbers", make(Numbers))
+    builder.set_bolt("names", EnrichBolt(make(Names), on="n")).shuffle_grouping("numbers")
+    builder.set_bolt("pass", make(Pass)).shuffle_grouping("names")
+    builder.set_bolt("total", make(total)).fields_grouping("pass", ["name"])
+    builder.set_bolt("keep", make(Keep)).shuffle_grouping("total")
+    return builder.create_topology()
+
+
+@pytest.mark.parametrize("make", [with_methods, with_values])
+def test_a_job_runs_whatever_private_names_its_classes_have(make):
+    WRITTEN.clear()
+    topology = build(make)
+    assert len(topology.warnings) == len(build(lambda kind: kind()).warnings)
+    with LocalCluster(virtual_clock=True) as cluster:
+        running = cluster.submit(topology)
+        running.wait_drained(60)
+        assert not running.errors()
+    assert sorted(WRITTEN) == [(f"number {n}", n) for n in (1, 2, 3)]
+
+
+@pytest.mark.parametrize("make", [with_methods, with_values])
+def test_such_a_job_can_be_driven_and_serve_a_function(make):
+    with drive_topology(build(make, Served)) as job:
+        job.send("numbers", {"n": 2, "at": 2})
+        assert job.call("read", {"name": "number 2"}) == 2
