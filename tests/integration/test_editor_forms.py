@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from servers import brokers
 from servers.kafka import CACHE, KafkaBroker
-from servers.postgres import Postgres
+from servers.postgres import LogicalPostgres
 
 from kit import confirming
 from kit.browser import PATIENCE_S, Browser, chromium
@@ -143,6 +143,18 @@ def test_the_dialog_says_where_a_file_will_be_and_how_to_empty_its_table(desk):
 
 
 @long_only
+def test_the_table_of_another_flow_is_refused(desk):
+    with closing(sqlite3.connect(desk.home / "other.db")) as database:
+        database.execute("CREATE TABLE output (shop TEXT PRIMARY KEY, qty BIGINT)")
+    desk.open("intruder", desk.sales + write_sink(f"sqlite:///{desk.home}/other.db"), "output")
+    desk.click("Deploy")
+    desk.until_dialog("The table output already exists with other columns")
+    desk.look("other-table")
+    assert desk.browser.run("document.querySelector('dialog .sure').disabled")
+    desk.click("Cancel")
+
+
+@long_only
 def test_a_flow_that_fails_after_it_was_accepted_counts_as_saved(desk):
     desk.open("failing", desk.sales + write_sink(f"sqlite:///{desk.home}/fine.db"), "output")
     desk.enter("option.url", f"sqlite:///{desk.home}/sales.csv/below-a-file.db")
@@ -177,7 +189,7 @@ def start_kafka(stack, folder):
 def start_postgres(stack, folder):
     import psycopg
 
-    url = start(Postgres, stack).url
+    url = start(LogicalPostgres, stack).url
     with psycopg.connect(url) as connection:
         connection.execute("CREATE TABLE sold (item TEXT PRIMARY KEY, qty BIGINT)")
     return url, *[(title, {"secret": "server", "table": "sold"}) for title in ("PostgreSQL", "PostgreSQL changes")]

@@ -223,13 +223,22 @@ class RowSetAside(Record, frozen=True):
     reason: str
 
 
+class TableConflict(Record, frozen=True):
+    """How the table of a sink differs from its rows, and whether a sink would refuse to write to it."""
+
+    message: str
+    fix: str
+    stops_any_sink: bool
+    stops_new_sink: bool
+
+
 class StepPreview(Record, frozen=True):
     """What a step makes of the samples. `count` is the number of its rows, and `paths` names their nested fields too.
 
     A step that `waits_for` another has no rows because of that one's `error`. A source `needs_rows` if it cannot be
     read for a preview, and `is_guessed` if the text does not list its columns. Then `key` is the one that its
     database has. If a step `is_unfinished`, its form still lacks something. `note` says what else to know.
-    If `note_is_about_sample`, it does not apply to the deployed flow. A `table_warning` is about a sink's table.
+    If `note_is_about_sample`, it does not apply to the deployed flow. A `table_conflict` is about a sink's table.
     """
 
     columns: tuple[str, ...] = ()
@@ -247,7 +256,7 @@ class StepPreview(Record, frozen=True):
     key: tuple[str, ...] = ()
     note: str = ""
     note_is_about_sample: bool = False
-    table_warning: str = ""
+    table_conflict: TableConflict | None = None
 
 
 class Preview(Record, frozen=True):

@@ -12,7 +12,7 @@ from typing import Any, Self
 
 import msgspec
 
-from rainband.errors import ClusterUnavailable
+from rainband.errors import ClusterUnavailable, Refused
 from rainband.sql.topology import component_name
 from rainband.ui.access import Role
 from rainband.ui.app import Extension
@@ -108,15 +108,18 @@ class Editor:
         order: DeployOrder = asked.given
         document = self.deployer.deploy(order, self._scripts_in(view))
         if order.dry_run:
-            document["warnings"] = [*document.get("warnings", ()), *self._warn_of_tables(order)]
+            document["warnings"] = [*document.get("warnings", ()), *self._check_tables(order)]
         return document
 
-    def _warn_of_tables(self, order: DeployOrder) -> Iterator[str]:
-        """Yield a warning for each sink whose table exists with other columns."""
+    def _check_tables(self, order: DeployOrder) -> Iterator[str]:
+        """Yield a warning for each sink whose table exists with other columns. Raises Refused if it cannot write."""
         wanted = PreviewOrder(
             order.text, order.samples, rows_max=0, keep_samples=True, checks_tables=True, parameters=order.parameters
         )
-        return filter(None, [step.table_warning for step in self.process.preview(wanted).steps.values()])
+        for conflict in filter(None, [step.table_conflict for step in self.process.preview(wanted).steps.values()]):
+            if conflict.stops_any_sink or (conflict.stops_new_sink and not order.replace):
+                raise Refused(conflict.message, conflict.fix)
+            yield f"{conflict.message}. {conflict.fix}"
 
     def _scripts_in(self, view: ClusterView) -> ReadScript:
         return partial(self.running_flows.read_script, view.control)

@@ -141,7 +141,8 @@ def _write_condition(row: Values, is_alone: bool) -> str:
 
 def _write_value(row: Values, test: str) -> str:
     """A column of numbers is never compared with text, because SQL would round that to the column's type."""
-    value, family = row.get("value", ""), row.get("family", "") if test != "starts with" else "text"
+    value: str = row.get("value", "")
+    family = row.get("family", "") if test != "starts with" else "text"
     if is_parameter(value.strip()) or is_cast_parameter(value):
         return value.strip()
     if family == "number" and test not in TEXT_TESTS:

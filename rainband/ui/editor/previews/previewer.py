@@ -106,16 +106,14 @@ class Trial:
             table = self.script.tables.get(step.name.lower())
             connector = usable_connector(step.connector) if step.is_sink else None
             if table and connector and connector.is_database and (written := preview.columns or [*table.columns]):
-                from rainband.ui.editor.previews.sink_tables import (
-                    describe_other_columns,  # SQLAlchemy is slow to import
-                )
+                from rainband.ui.editor.previews.sink_tables import find_conflict  # SQLAlchemy is slow to import
 
                 yield step.name, None
-                warning = ""
+                conflict = None
                 with suppress(Exception):  # drivers raise their own errors
                     url = table.options.get("url") or self.secrets.find(table.options["secret"])
-                    warning = describe_other_columns(table, url, written)
-                yield step.name, msgspec.structs.replace(preview, table_warning=warning)
+                    conflict = find_conflict(table, url, written)
+                yield step.name, msgspec.structs.replace(preview, table_conflict=conflict)
 
     def _is_stuck(self, step: Step) -> bool:
         return step in self.previews and bool(self.previews[step].error or self.previews[step].waits_for)

@@ -367,13 +367,35 @@ def shops(folder):
 def test_a_table_that_exists_with_other_columns_is_named_and_left_alone(folder, shops):
     text = f"""{SHOPS}CREATE TABLE output WITH (connector = 'sqlite', url = 'sqlite:///{folder}/out.db');
         INSERT INTO output SELECT shop, qty FROM t;"""
-    assert not preview(text, checks_tables=True)["output"].table_warning
+    assert not preview(text, checks_tables=True)["output"].table_conflict
     assert not (folder / "out.db").exists()
     with closing(sqlite3.connect(folder / "out.db")) as database:
         database.execute("CREATE TABLE output (name TEXT, qty INT, seen INT DEFAULT 0)")
-    warning = preview(text, checks_tables=True)["output"].table_warning
-    assert "it lacks shop, and this flow does not write its name. " in warning
-    assert not preview(text.replace("SELECT shop,", "SELECT shop AS name,"), checks_tables=True)["output"].table_warning
+    conflict = preview(text, checks_tables=True)["output"].table_conflict
+    assert conflict.message.endswith("it lacks shop, and this flow does not write its name")
+    fitting = text.replace("SELECT shop,", "SELECT shop AS name,")
+    assert not preview(fitting, checks_tables=True)["output"].table_conflict
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("columns", "stops"),
+    [
+        ("name TEXT PRIMARY KEY, qty INT", (True, False)),
+        ("name TEXT NOT NULL, qty INT", (True, False)),
+        ("name TEXT, cents INT", (False, True)),
+        ("shop TEXT PRIMARY KEY, cents INT", (False, False)),
+        ("Shop TEXT PRIMARY KEY, Qty INT", (False, False)),
+        ("name TEXT NOT NULL DEFAULT 'x', qty INT", (False, False)),
+    ],
+)
+def test_only_a_table_that_the_sink_would_refuse_stops_a_deploy(folder, shops, columns, stops):
+    with closing(sqlite3.connect(folder / "out.db")) as database:
+        database.executescript(f"CREATE TABLE output ({columns}); INSERT INTO output VALUES ('north', 1)")
+    text = f"""{SHOPS}CREATE TABLE output WITH (connector = 'sqlite', url = 'sqlite:///{folder}/out.db');
+        INSERT INTO output SELECT shop, qty FROM t;"""
+    conflict = preview(text, checks_tables=True)["output"].table_conflict
+    assert (conflict.stops_any_sink, conflict.stops_new_sink) == stops
 
 
 def test_a_dollar_name_in_a_form_is_a_parameter(shops):
