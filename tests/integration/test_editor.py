@@ -457,9 +457,10 @@ def test_refused_input_stays_marks_its_box_and_blocks_the_deploy(user, served):
     user.enter("value", "0,5")
     user.click("Deploy")
     browser.until_text("Correct this before you deploy")
-    assert "large › Conditions: This step rejects every sample row" in browser.text()
+    assert "large › Conditions: The column amount is a number, but '0,5' is not" in browser.text()
     assert browser.run("document.querySelector('dialog .sure').disabled")
     user.click("Cancel")
+    user.click("Discard my input")
     user.click("Save")
 
 
