@@ -8,7 +8,7 @@ Running them
   with CPU time and memory from /proc. `backlogs`: the CPU time of a finite input. `uncompiled`: the plain files.
 - `topologies/`: what they submit, written as a user would write it; its directory is the project that travels.
 - `generator`, `trees`, `bare_workers`, `simulated_hosts`: what runs in processes of its own.
-- `report`, `pages`: the results go into the templates `page.md`, `details.md` and `speed.md`.
+- `report`, `pages`: the results go into the templates `page.md` and `speed.md`.
 
 What they measure
 - The engine: `throughput`, `latency`, `lone_row`, `hop`, `memory`, `startup`, `spout_ack`.
@@ -17,8 +17,8 @@ What they measure
 - Faults and deploys: `failover/`, `pauses`, `moving_state`.
 - Connectors, beside bare loops: `connectors`, `sinks`, `stores/`, `enrich/`, `embeddings`, `sql_transactions`.
 - Many small jobs, beside plain loops and DuckDB: `common_jobs/`.
-- Whole jobs, beside other engines: `compare`, `steady/`, `everyday/`, `ordinary/`, `whole_jobs/`, `kafka_job/`,
-  `nexmark/`, `beam/`. The programs in `peers/` import nothing of this package.
+- Whole jobs, beside other engines: `compare`, `steady/`, `everyday/`, `ordinary/`, `whole_jobs/`, `peer_jobs/`,
+  `kafka_job/`, `nexmark/`, `beam/`. The programs in `peers/` import nothing of this package.
 
 A benchmark checks what it counted against the truth; one whose counts are wrong raises `WrongCount` and fails.
 """

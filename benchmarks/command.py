@@ -29,6 +29,7 @@ COMPARISONS = {
     "whole-jobs": "benchmarks.whole_jobs.measure",
     "ordinary": "benchmarks.ordinary.measure",
     "common-jobs": "benchmarks.common_jobs.measure",
+    "peer-jobs": "benchmarks.peer_jobs.measure",
     "growth": "benchmarks.growth.measure",
     "spout-ack": "benchmarks.spout_ack",
     "embeddings": "benchmarks.embeddings",
@@ -49,7 +50,9 @@ COMPARISONS = {
     "second-worker": "benchmarks.second_worker",
     "peers": "benchmarks.compare",
 }
-WITH_SUBSETS = ("stores", "lone-row", "failover", "ordinary", "kafka-backlog", "growth", "nexmark", "common-jobs")
+WITH_SUBSETS = (
+    "stores", "lone-row", "failover", "ordinary", "kafka-backlog", "growth", "nexmark", "common-jobs", "peer-jobs",
+)  # fmt: skip
 SIZES = ("keys", "budget_mb", "rows")
 
 
@@ -93,7 +96,7 @@ def settings(given: argparse.Namespace) -> dict[str, Any]:
 def flags() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog="python -m benchmarks",
-        description="Measure rainband. 'all' runs what the manual and benchmarks/README.md show, and writes both.",
+        description="Measure rainband. 'all' runs what the manual shows, and writes its page.",
     )
     parser.add_argument("name", choices=[*BENCHMARKS, *COMPARISONS, "all"])
     parser.add_argument("--workers", type=int)

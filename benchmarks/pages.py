@@ -1,6 +1,6 @@
 """The pages that show the stored results, each made from a template in this folder.
 
-`page.md` gives docs/reference/benchmarks.md, `details.md` this folder's README, and `speed.md` part of the main one.
+`page.md` gives docs/reference/benchmarks.md, and `speed.md` a section of the README.
 
 In each, `{scaling.frames_per_s}` stands for that figure of that benchmark, and `{a.b / c.d}` for the ratio of two.
 With `~` in front, the range of the rounds follows the median. Such a ratio is taken round by round.
@@ -19,7 +19,6 @@ from statistics import median
 from typing import Any
 
 TEMPLATE = Path(__file__).with_name("page.md")
-DETAILS_TEMPLATE = Path(__file__).with_name("details.md")
 OPTIONAL = re.compile(r"<!-- if (\S+) -->\n(.*?)<!-- end -->\n", re.DOTALL)
 PLACEHOLDER = re.compile(r"\{([^{}]+)\}")
 README_TEMPLATE = Path(__file__).with_name("speed.md")

@@ -8,7 +8,8 @@ import pytest
 
 from benchmarks import report
 from benchmarks.common_jobs.catalogue import JOBS
-from benchmarks.pages import DETAILS_TEMPLATE, README_TEMPLATE, TEMPLATE, list_releases, page, readme, short
+from benchmarks.pages import README_TEMPLATE, TEMPLATE, list_releases, page, readme, short
+from benchmarks.peer_jobs import measure as peer_jobs
 from benchmarks.report import DOCS, RESULTS
 from benchmarks.results import KEYS, histogram, percentiles, result
 from benchmarks.throughput import words_of
@@ -50,11 +51,10 @@ def test_some_results_are_measured_anew_and_the_others_stay(tmp_path, monkeypatc
     monkeypatch.setattr(report, "RESULTS", tmp_path / "results.json")
     (tmp_path / "README.md").write_text(report.README.read_text())
     monkeypatch.setattr(report, "README", tmp_path / "README.md")
-    monkeypatch.setattr(report, "DETAILS", tmp_path / "details.md")
     monkeypatch.setattr(report, "is_idle", lambda: False)
     monkeypatch.setattr(report, "measure", lambda arguments, rounds: [{"times": {"rate": 0.97}}] * rounds)
     assert report.measure_all(5, "hot-key") == 0
-    after, text = json.loads(report.RESULTS.read_text()), report.DETAILS.read_text()
+    after, text = json.loads(report.RESULTS.read_text()), (tmp_path / "reference" / "benchmarks.md").read_text()
     assert {name for name in after if after[name] != before.get(name)} == {"hot-key", "runs"}
     assert "has 0.97 (0.97–0.97) times the rate" in text
     assert "busy with other work | 5 |" in text
@@ -74,10 +74,9 @@ def test_a_shortened_run_is_not_stored(checkpoints, files, seconds, tmp_path, mo
     assert json.loads(report.RESULTS.read_text()) == json.loads(RESULTS.read_text())
 
 
-def test_the_pages_show_the_stored_results() -> None:
+def test_the_page_shows_the_stored_results() -> None:
     results = json.loads(RESULTS.read_text())
     assert page(TEMPLATE.read_text(), results) == (DOCS / "reference" / "benchmarks.md").read_text()
-    assert page(DETAILS_TEMPLATE.read_text(), results) == report.DETAILS.read_text()
 
 
 def test_the_readme_shows_the_stored_results() -> None:
@@ -94,26 +93,37 @@ def test_the_readme_names_the_version_that_was_measured() -> None:
     assert "Measured with rainband 9.8.6 and 9.8.7 on" in readme(report.README.read_text(), results)
 
 
-def test_the_headline_figures_come_from_one_release() -> None:
-    """After a new measurement of one, repeat all that the README and the manual show."""
-    templates = README_TEMPLATE.read_text() + TEMPLATE.read_text()
-    releases = list_releases(templates, json.loads(RESULTS.read_text()))
-    assert len(releases) == 1, releases
+def test_the_readme_has_figures_of_no_release_that_it_does_not_assign_to_its_rows() -> None:
+    """After a new measurement of one group of rows, repeat the rest of that group."""
+    results = json.loads(RESULTS.read_text())
+    other_rows = [line for line in README_TEMPLATE.read_text().splitlines() if "{peer-jobs." not in line]
+    assert list_releases("\n".join(other_rows), results) == [results["runs"]["whole-jobs"]["rainband"]]
 
 
 def test_the_page_shows_each_common_job() -> None:
-    template = DETAILS_TEMPLATE.read_text()
+    template = TEMPLATE.read_text()
     results = json.loads(RESULTS.read_text())
     results["common-jobs"] = {name: {"rainband": [6, 8, 20], "reference": [2, 2, 2]} for name in JOBS}
     assert page(template, results).count(" 8 | 4 (3–10)× |") == len(JOBS)
     assert [name for name in JOBS if f"{{common-jobs.{name}.rainband}}" not in template] == []
 
 
+def test_the_page_shows_each_job_of_the_peers() -> None:
+    template = TEMPLATE.read_text()
+    assert [name for name in peer_jobs.JOBS if f"{{peer-jobs.{name}.faster}}" not in template] == []
+
+
+@pytest.mark.parametrize(("ours", "faster"), [([1, 2], "rainband"), ([1, 5], "a tie"), ([3, 5], "**bytewax**")])
+def test_the_faster_side_wins_every_round_against_the_best_peer(ours, faster) -> None:
+    costs = {"rainband": ours, "loop": [0.5, 0.5], "bytewax": [2, 4], "pathway": [9, 3]}
+    assert peer_jobs.rank(costs) == {"best": [2, 4], "best_name": "bytewax", "faster": faster}
+
+
 def test_every_benchmark_on_the_page_names_its_release() -> None:
     results = json.loads(RESULTS.read_text())
     for number, run in enumerate(results["runs"].values()):
         run["rainband"] = f"9.8.{number}"
-    text = page(DETAILS_TEMPLATE.read_text(), results)
+    text = page(TEMPLATE.read_text(), results)
     for run in results["runs"].values():
         assert f"| `{run['command']}` | {run['date']} | {run['rainband']}, {run['build']} |" in text
 
