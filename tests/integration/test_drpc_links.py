@@ -23,6 +23,7 @@ from rainband.drpc.server import AT_ONCE, DRPCServer, Stopping
 from rainband.messaging.tunnels import ANSWER, REQUEST, hash_token
 from rainband.sources import IterableSpout
 from rainband.ui.access import Role
+from rainband.ui.connections import accept_tunnels
 
 BUSY, FREE, RAN = threading.Event(), threading.Event(), []
 
@@ -167,6 +168,28 @@ def test_a_worker_without_the_key_opens_its_tunnel_with_a_token(start_server, mo
         server.tokens.revoke("workers")
         with pytest.raises(NotAllowed, match="has not proved"), open_link(address, "/workers", lambda _: token):
             pass
+
+
+def test_an_empty_secret_is_no_key(start_server, monkeypatch):
+    monkeypatch.setattr("rainband.drpc.link.list_call_tokens", lambda: ["the key of another cluster"])
+    stranger = start_server()
+    stranger.protocol = accept_tunnels(lambda: [hash_token("")])
+    with stranger, pytest.raises(NotAllowed, match="has not proved"):
+        open_link(Server.at(stranger.address, None), "/workers", lambda _: "\n").__enter__()
+
+
+@pytest.mark.parametrize(("build", "call"), [(cards, ("score", score("a"))), (reports, ("report", "a"))])
+def test_a_link_ends_when_its_token_is_revoked(start_server, monkeypatch, build, call):
+    monkeypatch.setattr("rainband.drpc.link.list_call_tokens", list)
+    monkeypatch.setattr("rainband.drpc.server.TOKEN_LOOK_S", 0.01)
+    with start_server() as server, DRPCClient(server.address) as client:
+        with LocalCluster(secrets={"drpc-token": server.tokens.create("workers", Role.OPERATE)}) as cluster:
+            job = cluster.submit(build(server.address))
+            assert "a" in client.execute(*call)
+            server.tokens.revoke("workers")
+            wait(lambda: not server._relay._links and any("has not proved" in one.error for one in job.errors()))
+            with pytest.raises(DRPCTimeout):
+                client.execute(*call, timeout_s=0.05)
 
 
 def test_a_listener_with_a_certificate_instead_of_the_key_gets_no_token(tmp_path):
