@@ -2,11 +2,12 @@
 
 import json
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
 from kit import queries
-from rainband import LocalCluster, TopologyBuilder
+from rainband import InvalidTopology, LocalCluster, TopologyBuilder
 from rainband.connectors.files.source.spout import FileSpout
 from rainband.sql import Query, add_query
 from rainband.sql.planning.inference import samples
@@ -177,6 +178,17 @@ def test_a_job_keeps_its_types_until_its_state_is_dropped(deploy, build):
     add_day(3, 7)
     assert deploy(build()) == ([7], 1)
     assert deploy(build(), drop_state=["*"])[0] == [20, 24.75, 7]
+
+
+@pytest.mark.slow
+def test_only_the_types_that_a_job_gets_can_have_it_refused(deploy):
+    build = partial(build_job, "first(amount ORDER BY amount)")
+    add_day(1, 20, 100)
+    assert deploy(build()) == ([20], 0)
+    add_day(2, 5, "07")
+    assert deploy(build()) == ([5], 1)
+    with pytest.raises(InvalidTopology, match="read as text because of '07'"):
+        deploy(build(), drop_state=["*"])
 
 
 @pytest.mark.slow
