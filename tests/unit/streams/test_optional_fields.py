@@ -61,6 +61,13 @@ def test_a_function_sees_the_column_of_a_later_file(tmp_path, suffix):
     assert sorted(run_stream(tips)) == [0, 0, 2, 3]
 
 
+def test_a_later_file_keeps_columns_without_a_name_of_their_own(tmp_path):
+    (tmp_path / "1.csv").write_text("card\na\n")
+    (tmp_path / "2.csv").write_text(",card,tip,tip,\n0,b,2,3,\n")
+    rows = run_stream(StreamBuilder("tips").source(FileSpout(f"{tmp_path}/*.csv")).map(dict))
+    assert rows == [{"card": "a"}, {"card": "b", "column_1": "0", "tip": "2", "tip_4": "3"}]
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("suffix", WRITERS)
 @pytest.mark.parametrize("files", [[WITHOUT_TIPS, WITH_TIPS], [WITH_TIPS, WITHOUT_TIPS]], ids=["later", "first"])
