@@ -181,7 +181,9 @@ def furthest_behind(clocks: Sequence[EventClock]) -> EventClock | None:
     if behind is None:
         return None
     activities = {clock.activity for clock in clocks}
-    return msgspec.structs.replace(behind, activity=next((kind.value for kind in Activity if kind in activities), ""))
+    activity = next((kind.value for kind in Activity if kind in activities), "")
+    due = min([clock.due for clock in clocks if clock.due is not None], default=None)
+    return msgspec.structs.replace(behind, activity=activity, due=due)
 
 
 def whole_size(sizes: Sequence[StateSize]) -> StateSize | None:

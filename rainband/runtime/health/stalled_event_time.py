@@ -9,6 +9,7 @@ from collections.abc import Mapping
 
 from rainband.records.heartbeats import Activity, EventClock
 from rainband.records.statistics import ComponentStatistics
+from rainband.runtime.health.trends import LATELY_S
 
 STILL_S = 10.0
 BEHIND_TRANSACTION = ", which is behind an open transaction"  # the end of a spout's `held_by`
@@ -19,6 +20,7 @@ def standstill(components: Mapping[str, ComponentStatistics]) -> str:
     """One sentence, or '' while event time advances or no component waits for it."""
     waiting = [name for name, component in components.items() if waits_for_time(component)]
     waiting = [name for name in waiting if not waits_for_history(components, name)]
+    waiting = [name for name in waiting if not is_harmless_lull(components, name)]
     if not waiting:
         return ""
     return explanation(components, max(waiting, key=lambda name: clock_of(components, name).still_s))
@@ -29,6 +31,20 @@ def waits_for_history(components: Mapping[str, ComponentStatistics], name: str) 
     origin = origin_of(components, name)
     spouts = {origin, *clock_of(components, origin).awaited_spouts} & components.keys()
     return any(clock_of(components, spout).after for spout in spouts)
+
+
+def is_harmless_lull(components: Mapping[str, ComponentStatistics], name: str) -> bool:
+    """Whether all spouts are briefly without rows, and nothing would be due in the bolt if their time had run on."""
+    bolt, origin = clock_of(components, name), components[origin_of(components, name)]
+    if bolt.due is None or bolt.still_s >= LATELY_S or origin.kind != "spout":
+        return False
+    return all(
+        not (spout.emitted_per_s or at.held_by or at.activity in (Activity.OPENING, Activity.DOWN))
+        and at.clock is not None
+        and at.clock + at.still_s < bolt.due
+        for spout in components.values()
+        if spout.kind == "spout" and (at := spout.event_clock) is not None
+    )
 
 
 def explanation(components: Mapping[str, ComponentStatistics], name: str) -> str:

@@ -243,6 +243,14 @@ def test_a_table_that_holds_the_clock_is_told_its_idle_s(cluster):
     assert "`table` has no new rows, but its idle_s has not elapsed" in running.statistics().standstill
 
 
+@pytest.mark.parametrize(("window_s", "is_delayed"), [(10, True), (86_400, False)])
+def test_a_lull_of_all_spouts_is_reported_only_if_it_delays_a_window(window_s, is_delayed):
+    with LocalCluster(virtual_clock=True, supervisors=1) as cluster:  # without the background, whose spout has rows
+        running = cluster.submit(job(Rows(count=1), Windows(window_s)))
+        cluster.advance(20)
+        assert ("lower idle_s" in running.statistics().standstill) == is_delayed
+
+
 def test_a_bolt_that_may_not_get_more_tasks_is_not_told_to(cluster):
     running = cluster.submit(job(Rows(0.1), Calls(0.5, max_in_flight=2), config={"topology.max.task.parallelism": 1}))
     cluster.advance(8)
