@@ -37,7 +37,7 @@ def count_turns(cases, is_repeat=False, changed=frozenset()):
         ("unit/sql/test_joins.py", "", True, 1),
         ("unit/test_growth.py", "skipif", True, 6),
         ("simulation/test_streams.py", "", False, 1),
-        ("integration/test_rpc.py", "", False, 2),
+        ("integration/test_rpc.py", "", False, 1),
         ("integration/test_earlier_releases.py", "core", False, 6),
         ("faults/test_kills.py", "", False, 6),
     ],
@@ -48,7 +48,7 @@ def test_each_case_has_its_turns(path, marker, is_repeat, turns):
 
 def test_a_file_with_processes_runs_whole():
     cases = list_cases("integration/test_rpc.py", "")
-    assert sorted(len(draw_sample(cases, str(turn), is_repeat=False)) for turn in range(3)) == [0, 0, 18]
+    assert sorted(len(draw_sample(cases, str(turn), is_repeat=False)) for turn in range(6)) == [0] * 5 + [18]
 
 
 def test_seeds_that_failed_once_and_guards_run_in_every_turn():
@@ -62,11 +62,16 @@ def test_seeds_that_failed_once_and_guards_run_in_every_turn():
         ("integration/test_kafka_sink.py", "rainband/connectors/kafka/source/spout.py", 6),
         ("integration/connectors/test_mariadb_changes.py", "rainband/connectors/mysql/__init__.py", 6),
         ("unit/connectors/files/test_following.py", "rainband/connectors/files/sink/folders.py", 6),
-        ("integration/test_kafka_sink.py", "rainband/connectors/redis/source.py", 2),
+        ("integration/test_kafka_sink.py", "rainband/connectors/redis/source.py", 1),
     ],
 )
 def test_a_change_since_the_release_brings_its_tests_into_every_turn(path, changed, turns):
-    assert count_turns(list_cases(path, "slow"), changed=frozenset([changed])) == {turns}
+    assert count_turns(list_cases(path, "slow")[:12], changed=frozenset([changed])) == {turns}
+
+
+def test_the_cases_of_a_large_catalogue_take_turns_although_its_file_has_changed():
+    cases = list_cases("unit/contract/test_any_edit.py", "slow")
+    assert count_turns(cases, changed=frozenset(["tests/unit/contract/test_any_edit.py"])) == {1}
 
 
 @pytest.mark.parametrize("start", always.SEEDS + always.GUARDS + always.CORE)

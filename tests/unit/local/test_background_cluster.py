@@ -87,8 +87,8 @@ def test_moves_pauses_and_kills() -> None:
         running = cluster.submit(chain(2, Pass(), total=1000), active=False)
         running.wait_running(timeout_s=60)
         assert running.emitted("numbers") == []
+        running.rebalance(workers=1)  # before the first row, because this spout has no position
         running.activate()
-        running.rebalance(workers=1)
         statistics = running.wait_drained(timeout_s=60)
         assert (statistics.acked, statistics.failed) == (1000, 0)
         assert "rainband-local" in next(iter(running.stacks().values()))

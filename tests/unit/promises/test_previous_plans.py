@@ -18,6 +18,7 @@ ARGUMENTS = {
     "folder_embeddings": ["/documents"],
     "kafka_to_postgres": ["127.0.0.1:1", "sqlite:////sales.db"],
     "label_messages": [__file__, URL],
+    "tickets": ["/shop", "127.0.0.1:1"],
     "trending_tags": [URL],
     "word_count": [__file__],
 }
@@ -37,7 +38,8 @@ def test_the_examples_of_the_previous_release_load(previous_release, tmp_path):
     files = [*examples.glob("*.py"), *examples.glob("*.sql"), examples / "javascript" / "words.py"]
     jobs = {str(file): ARGUMENTS.get(file.stem, []) for file in files}
     # Few examples have a model.
-    jobs |= {str(file): ["/rows.jsonl", "/out", "true"] for file in ROOT.glob("tests/faults/upgraded/*.py")}
+    for file in ROOT.glob("tests/faults/upgraded/*.py"):
+        jobs[str(file)] = ARGUMENTS.get(file.stem, ["/rows.jsonl", "/out", "true"])
     script = [sys.executable, SCRIPT]
     subprocess.run([*previous_release.prefix, *script, "pack", tmp_path, json.dumps(jobs)], cwd=tmp_path, check=True)
     problems = json.loads(subprocess.check_output([*script, "check", tmp_path], cwd=tmp_path))
