@@ -5,6 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
+from mypy_extensions import i64
+
+from rainband.core.native.prefetching import prefetch_entries
 from rainband.runtime.checkpoints.snapshot import Snapshot
 from rainband.state.backend.reading import find_window, state_of, state_of_row
 from rainband.state.backend.tables import SavedPart, Table
@@ -14,6 +17,7 @@ from rainband.state.keys import LASTING_TIMERS, TIMERS
 from rainband.state.operator import Operator
 from rainband.state.rows import ABSENT, Rows
 from rainband.state.scope import Scope
+from rainband.topology.tuples import Tuple
 from rainband.worker.bolts.keys import KeySelector
 from rainband.worker.watermarks.progress import END
 
@@ -34,6 +38,8 @@ class KeyedState:
         self.call = waits.call
         self.keys = keys
         self.tables = tables
+        keyed = [table for table in tables.values() if not table.shared]
+        self.first_table: Table | None = keyed[0] if keyed else None
         self.timers = timers
         self.waits = waits
         self.parts: dict[str, SavedPart] = {}
@@ -55,6 +61,12 @@ class KeyedState:
     @property
     def has_other_timers(self) -> bool:
         return any(timers.may_fire for timers in self.waits.timers)
+
+    def prefetch_rows(self, tups: list[Tuple], position: i64) -> None:
+        """Have the processor load the state and the timers of the next keys. It changes nothing."""
+        if self.first_table is not None:
+            prefetch_entries(self.first_table.rows.by_key, tups, position, self.keys.position)
+            prefetch_entries(self.timers.rows.recent, tups, position, self.keys.position)
 
     def state_of(self, key: Sequence[object], peeks: bool = False) -> dict[str, Any]:
         """The state of a key, by attribute. For a window, the key is followed by the window's start.

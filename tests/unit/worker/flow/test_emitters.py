@@ -11,6 +11,7 @@ from rainband.acker.tree import Tree
 from rainband.acker.unacked import UnackedRows
 from rainband.errors import EmitRefused, RainbandError
 from rainband.groupings.choosers import All, Custom, Direct, Global
+from rainband.models import with_remainder
 from rainband.state.backend.tables import Call
 from rainband.topology.tuples import Source, Tuple
 from rainband.worker.flow.emitters import ManualEmitter, SpoutEmitter
@@ -174,6 +175,26 @@ def test_a_batch_counts_only_from_its_start_to_the_first_odd_row(row, time):
     assert source.emit_rows([(1,), (1,), (1,), row, (1,)], 1, [50.0, 20.0, 10.0, time, 40.0], "") == 3
     assert (source.emitted, source.begun, source.tracked, source.progress.watermark) == (2, 2, 2, 20.0)
     assert source.uncovered() == source.turn.message_ids == [None, None]
+
+
+@pytest.mark.parametrize("timed", [False, True])
+@pytest.mark.parametrize("has_remainder", [False, True])
+@pytest.mark.parametrize("times", [None, [20.0, 30.0, 40.0]])
+def test_each_row_of_a_batch_is_followed_by_its_remainder_and_its_time(timed, has_remainder, times):
+    gate, run_queue = BackPressureGate(), RunQueue(1, Random(0))
+    target = Target(2, 9, run_queue)
+    target.move_to(TaskRunner(2, 0, 9, run_queue, gate), None)
+    route = Route(Edge("rows", "default", "bolt", [target], gate, credited=True), Global(1))
+    out = OutputStream(Source("rows", "default", 1, ("n",), timed=timed, has_remainder=has_remainder), False, [route])
+    setup = TaskSetup("rows", 1, {"default": out}, gate, run_queue, lambda: 0.0)
+    source = SpoutEmitter(setup, PendingTrees(0, 1, 0), wall=lambda: 100.0, by_turn=True, acks_wait=True)
+    source.allow_emits()
+    assert source.emit_rows([(1,), ([2],), with_remainder((3,), "rest")], 0, times, "") == 3
+    tups = target.runner.inbox
+    assert [tup.values for tup in tups] == [(1,), ([2],), (3,)]
+    assert [tup._remainder for tup in tups] == [None, None, "rest" if has_remainder else None]
+    assert {len(tup._values) for tup in tups} == {1 + has_remainder + timed}
+    assert not timed or [tup.time for tup in tups] == (times or [100.0] * 3)
 
 
 def test_batches_of_a_turn_share_a_tree_and_measure_disorder_across_each_other():
