@@ -10,7 +10,7 @@ from benchmarks.nexmark import on_rainband
 from benchmarks.nexmark.answers import prepare_trial
 from benchmarks.nexmark.measure import summarize
 from benchmarks.nexmark.suite import CASES
-from benchmarks.pages import DETAILS_TEMPLATE, TEMPLATE, page, readme
+from benchmarks.pages import TEMPLATE, page, readme
 from benchmarks.results import WrongCount
 
 
@@ -27,7 +27,7 @@ def test_the_pages_show_the_mean_and_the_worst_query():
     assert "| 0.53× |" in row
     assert "query 16 (2×)" in row
     assert "| 3, join | 4 | 8 | 0.5 (0.5–0.5)× | 16 | 0.25× |" in page(TEMPLATE.read_text(), results)
-    assert "400 k events" in page(DETAILS_TEMPLATE.read_text(), results)
+    assert "400 k events" in page(TEMPLATE.read_text(), results)
 
 
 @pytest.mark.slow
