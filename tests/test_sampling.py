@@ -13,7 +13,7 @@ from kit.sampling import draw_sample
 class Case(NamedTuple):
     nodeid: str
     marker: str
-    path: Path = Path()
+    path: Path = Path(always.__file__)  # a file that needs no engine
 
     def get_closest_marker(self, name):
         return name == self.marker
@@ -44,6 +44,12 @@ def count_turns(cases, is_repeat=False, changed=frozenset()):
 )
 def test_each_case_has_its_turns(path, marker, is_repeat, turns):
     assert count_turns(list_cases(path, marker), is_repeat) == {turns}
+
+
+def test_the_quick_tests_that_make_test_leaves_out_take_turns(tmp_path):
+    (path := tmp_path / "test_it.py").write_text("with LocalCluster():")
+    cases = [case._replace(path=path) for case in list_cases("unit/test_it.py", "")]
+    assert count_turns(cases) == {1, 6}
 
 
 def test_a_file_with_processes_runs_whole():

@@ -11,8 +11,13 @@ SEEDS = (
     "tests/simulation/test_simulation.py::test_checkpoints_and_restores_are_consistent_for_seeds_that_failed_once",
     "tests/simulation/test_simulation.py::test_new_seeds",
 )
-# They fail if a feature is missing from a catalogue.
+# They fail if a feature is missing from a catalogue, or the project breaks a rule of its own.
 GUARDS = (
+    "tests/test_layering.py",
+    "tests/test_leaks.py",
+    "tests/test_sampling.py",
+    "tests/test_source_archive.py",
+    "tests/test_suites.py",
     "tests/integration/test_contract_cluster.py::test_a_program_that_uses_every_public_name",
     "tests/unit/contract/test_any_edit.py::test_every_",
     "tests/unit/contract/test_any_pace.py::test_every_",

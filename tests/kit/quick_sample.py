@@ -1,6 +1,6 @@
 """A plugin that runs a fixed sixth of each file's cases if they need an engine or DuckDB, which take most of the time.
 
-`make test` uses it outside CI, so that it takes about two minutes on two cores. CI runs all of those cases.
+`make test` uses it outside CI, so that it takes about two minutes on two cores. CI adds the cases of its turn.
 """
 
 import re
