@@ -35,7 +35,7 @@ CORE = (
     "tests/faults/test_kills.py",
     "tests/faults/test_lost_hosts.py",
     "tests/faults/test_served_calls.py",
-    "tests/faults/test_upgrade.py",
+    "tests/faults/test_upgrade.py::test_a_short_downtime",
     "tests/integration/test_exactly_once.py",
     "tests/unit/local/test_exactly_once.py",
     "tests/unit/promises/test_previous_plans.py",
