@@ -74,8 +74,8 @@ def stream_job(features, after=None, key="card", **options):
     return builder.create_topology()
 
 
-def sql_job(features, more=""):
-    return Query(f"""
+def sql_job(features, more="", settings=""):
+    return Query(f"""{settings}
         CREATE TABLE payments (
           id BIGINT, card TEXT, shop TEXT, amount DOUBLE, paid TIMESTAMPTZ,
           WATERMARK FOR paid AS paid - INTERVAL 5 SECOND

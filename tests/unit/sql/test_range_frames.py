@@ -13,7 +13,7 @@ from kit.payments import FEATURES, HOUR, MINUTE, as_sql_row, check_features, mak
 from rainband import Refused, drive_topology, read_state, run_topology
 from rainband.sql import Query
 from rainband.sql.planning.aggregation import ordering
-from rainband.sql.running.operators import rolling
+from rainband.sql.running.operators import earlier_state
 
 pytestmark = pytest.mark.slow
 SPENT = {HOUR: {"spent": ("amount", "sum")}}
@@ -71,7 +71,7 @@ def test_a_query_that_needs_more_than_was_kept_is_refused_with_the_recipe(is_old
 
 @pytest.mark.parametrize("features", [FEATURES, {**FEATURES, 9: {"n_9s": "count"}}], ids=["same", "gained"])
 def test_the_state_of_the_previous_release_is_converted(features, monkeypatch, tmp_path):
-    monkeypatch.setattr(rolling, "SWEPT_ROWS", 1)
+    monkeypatch.setattr(earlier_state, "CONVERTED_ROWS", 1)
     monkeypatch.setattr("rainband.sql.running.keep.PAGE_BYTES", 200)
     payments = make_payments(70)
     payments[5:5] = [payments[5]]  # equal rows are stored once, with a weight
@@ -90,6 +90,36 @@ def test_the_state_of_the_previous_release_is_converted(features, monkeypatch, t
 
 
 BY_CARD = "PARTITION BY card ORDER BY paid"
+
+
+@pytest.mark.parametrize("more", ["", f", lag(amount) OVER ({BY_CARD}) AS previous"], ids=["alone", "with lag"])
+@pytest.mark.parametrize("is_old", [False, True])
+def test_a_conversion_reaches_silent_keys_and_then_ends(more, is_old, monkeypatch):
+    monkeypatch.setattr(earlier_state, "CONVERTED_ROWS", 1)
+    monkeypatch.setattr("rainband.sql.running.keep.PAGE_BYTES", 200)
+    cards = [f"card {number}" for number in range(12)]
+    busy = [{**pay(number, number), "card": cards[number % 12]} for number in range(24)]
+    quiet = [{**pay(number, number), "card": cards[0]} for number in range(24, 54)]
+    again = [{**pay(number, number), "card": cards[number % 12]} for number in range(54, 66)]
+    settings = "SET buckets = 1;"
+    with monkeypatch.context() as patch:
+        if is_old:
+            patch.setattr(ordering, "find_span", lambda call, rows: None)
+        first = sql_job(SPENT, more, settings)
+    with drive_topology(first) as job:
+        send(job, busy)
+        job.deploy(sql_job(SPENT, more, settings))
+        for payment in quiet:
+            send(job, [payment])
+            if payment is quiet[3]:
+                job.kill_worker()
+        monkeypatch.delattr(earlier_state.FrameConversion, "_add_rows")
+        send(job, again[:6])
+        job.kill_worker()
+        send(job, again[6:])
+        job.finish("payments")
+        assert len(job.written()) == 66
+        check_features(job.written(), busy + quiet + again, SPENT)
 
 
 @pytest.mark.parametrize(

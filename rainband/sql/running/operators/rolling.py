@@ -1,25 +1,19 @@
-"""The step for count, sum, avg, min and max over RANGE frames. Its rows come in order of time, with all their peers.
-
-Up to 0.18.0, the rows of such frames were in the store "summary". Each batch converts those of its own keys, and then
-some more, until that store is empty. A step that has other calls too, such as `lag`, goes on keeping their rows there.
-"""
+"""The step for count, sum, avg, min and max over RANGE frames. Its rows come in order of time, with all their peers."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from decimal import Decimal
 from functools import cached_property
+from math import inf
 from typing import Any
 
-import numpy as np
 import pyarrow as pa
-import pyarrow.compute as pc
 
 from rainband import Scope, State
 from rainband.sql.database import Function, empty
 from rainband.sql.plan import (
     HASH,
-    IS_TOTAL,
     MICROS,
     SECOND,
     TIME,
@@ -30,9 +24,9 @@ from rainband.sql.plan import (
     operand_name,
     side_name,
 )
-from rainband.sql.running.hashing import distinct_hashes
-from rainband.sql.running.keep import SWEPT_ROWS, Keep, KeepOperator, SummaryOperator
-from rainband.sql.running.tables import Arrow, combined, with_column
+from rainband.sql.running.keep import Keep, KeepOperator, SummaryOperator
+from rainband.sql.running.operators.earlier_state import FrameConversion, SharedFrameConversion
+from rainband.sql.running.tables import Arrow, with_column
 from rainband.windows.features import choose_ttl, list_operands
 from rainband.windows.rolling import Rolling, Row
 
@@ -66,10 +60,13 @@ def make_column(values: list[Any], kind: Any) -> Any:
 
 
 class RollingOperator(KeepOperator):
+    conversion_type = FrameConversion
+
     def __init__(self, bolt: KeepRolling) -> None:
         super().__init__(bolt)
         assert self.revision.frames is not None
         self.frames: Frames = self.revision.frames
+        self.newest = -inf  # the latest time of a row in this call, in microseconds
 
     def layout(self) -> dict[str, str]:
         """Its calls may change, so a deploy compares its `Basis` instead. The step above it has the same columns."""
@@ -83,29 +80,37 @@ class RollingOperator(KeepOperator):
         super().open(scope)
         heads, overflow = scope._record_editor("_heads"), scope._record_editor("_overflow")
         self.rolling = Rolling(list(self.frames.features.values()), heads, overflow, lower, higher)
+        self.conversion = self.conversion_type(self, self)
 
     @cached_property
     def schema(self) -> Any:
         return self.bolt.connection.sql(empty(self.frames.columns)).to_arrow_table().schema
 
     def revise(self, *sides: Arrow) -> Arrow:
-        if not len(sides[0]):
-            return sides[0]
-        rows = self.prepare_rows(sides[0])
-        return self.add_features(rows, self.take_earlier_rows(rows))
+        (rows,) = sides
+        if not len(rows):
+            return rows
+        self.newest = -inf
+        self.conversion.convert(rows)
+        rows = self.prepare_batch(rows)
+        results = self.add_features(rows) if len(rows) else rows
+        if self.newest > -inf:
+            self.scope.time = self.newest / SECOND  # from which the records of this call age
+        return results
 
-    def add_features(self, rows: Arrow, earlier: Arrow) -> Arrow:
-        """Return the results for prepared `rows`. A key without totals starts with its `earlier` rows."""
-        newest = int(rows[MICROS].to_numpy().max())
-        if len(earlier):
-            newest = max(newest, int(earlier[MICROS].to_numpy().max()))
-            for key, own in self.group_by_key(earlier):
-                if not self.rolling.has_key(key):
-                    self.rolling.add_batch(key, own, [[] for _ in self.frames.features])
+    def prepare_batch(self, rows: Arrow) -> Arrow:
+        """Return the rows of a batch with all columns but the features, sorted by key and time."""
+        return self.prepare_rows(rows)
+
+    def note_times(self, rows: Arrow) -> None:
+        self.newest = max(self.newest, int(rows[MICROS].to_numpy().max()))
+
+    def add_features(self, rows: Arrow) -> Arrow:
+        """Return the results for prepared `rows`."""
+        self.note_times(rows)
         columns: list[list[Any]] = [[] for _ in self.frames.features]
         for key, own in self.group_by_key(rows):
             self.rolling.add_batch(key, own, columns)
-        self.scope.time = newest / SECOND  # from which the records of this call age
         for name, values in zip(self.frames.features, columns, strict=True):
             rows = rows.append_column(name, make_column(values, self.schema.field(name).type))
         return with_column(rows, TIME, rows[MICROS]).select([*self.frames.columns, TIME]).sort_by(TIME)
@@ -129,32 +134,11 @@ class RollingOperator(KeepOperator):
             for start, stop in zip([part.start, *starts], [*starts, part.stop], strict=True):
                 yield keys[start], values[start:stop]
 
-    def take_earlier_rows(self, batch: Arrow) -> Arrow:
-        """Return the prepared rows that 0.18.0 has kept for the keys of a batch, and some that leave its store now."""
-        hashes = distinct_hashes(batch)
-        taken = [self.summaries.take_next(SWEPT_ROWS) for _ in self.buckets_in(hashes) if self.read("summary")]
-        return self.prepare_kept_rows(combined([*taken, self.read_unconverted(batch)])) if taken else batch[:0]
-
-    def prepare_kept_rows(self, kept: Arrow) -> Arrow:
-        """As `prepare_rows`, for rows of the store "summary". Without rows, the result has other columns."""
-        rows = self.summaries.net(kept)
-        rows = rows.filter(pc.invert(rows[IS_TOTAL]))
-        if not len(rows):
-            return rows
-        return self.prepare_rows(rows.take(np.repeat(np.arange(len(rows)), rows[WEIGHT].to_numpy())))
-
-    def read_unconverted(self, batch: Arrow) -> Arrow:
-        """Return what the store "summary" has for those keys of a prepared batch that have no head."""
-        hashes, start, found = batch[HASH].to_numpy(), 0, []
-        for key, own in self.group_by_key(batch):
-            if not self.rolling.has_key(key):
-                found.append(int(hashes[start]))
-            start += len(own)
-        return self.summaries.get(np.unique(np.array(found, np.uint64)))
-
 
 class RollingAndTailOperator(RollingOperator, SummaryOperator):
     """Computes the other calls from their tail, and then adds the frames."""
+
+    conversion_type = SharedFrameConversion
 
     def layout(self) -> dict[str, str]:
         return SummaryOperator.layout(self)
@@ -162,13 +146,9 @@ class RollingAndTailOperator(RollingOperator, SummaryOperator):
     def keys_and_windows(self, rows: Mapping[str, int], timers: int) -> tuple[int, int]:
         return SummaryOperator.keys_and_windows(self, rows, timers)
 
-    def revise(self, *sides: Arrow) -> Arrow:
-        (rows,) = sides
-        if not len(rows):
-            return rows
-        earlier = self.prepare_kept_rows(self.read_unconverted(self.prepare_rows(rows)))  # before the tail is cut
+    def prepare_batch(self, rows: Arrow) -> Arrow:
         rows = SummaryOperator.revise(self, rows)
-        return self.add_features(self.sort_by_key(rows), earlier) if len(rows) else rows
+        return self.sort_by_key(rows) if len(rows) else rows
 
 
 class KeepRolling(Keep, operator=RollingOperator):

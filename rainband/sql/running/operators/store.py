@@ -151,14 +151,25 @@ class Store:
                 self.records.write((self.name, number), b"")
             self._save([])
 
+    def is_empty(self) -> bool:
+        """Whether the current bucket has no rows."""
+        return not self.records.read(self.name)
+
+    def read_from(self, start: int, count: int) -> tuple[Arrow, int | None]:
+        """Return about `count` rows of the current bucket from the hash `start` on, and where the rest starts."""
+        runs, first = self._runs(), np.uint64(start)
+        last = _find_last_hash(runs, first, count)
+        entries = [entry for run in runs for entry in run.pages if entry[LAST] >= first and entry[FIRST] <= last]
+        table = self._table(list(map(self._page, entries)))
+        hashes = table[HASH].to_numpy()
+        return filtered(table, (first <= hashes) & (hashes <= last)), None if last == LAST_HASH else int(last) + 1
+
     def take_next(self, count: int) -> Arrow:
         """Remove and return about `count` rows of the current bucket. Each call takes the next range of hashes."""
         cursor = f"{self.name} cursor"
         first = np.uint64(int.from_bytes(self.records.read(cursor)))
         runs = self._runs()
-        ahead = sorted([(page[LAST], page[ROWS]) for run in runs for page in run.pages if page[LAST] >= first])
-        reach = int(np.cumsum([rows for _, rows in ahead]).searchsorted(count))
-        last = ahead[reach][0] if reach < len(ahead) - 1 else LAST_HASH
+        last = _find_last_hash(runs, first, count)
         self.records.write(cursor, b"" if last == LAST_HASH else (int(last) + 1).to_bytes(8))
         taken = []
         for place, (role, pages) in enumerate(runs):
@@ -233,6 +244,13 @@ class Store:
 
     def _table(self, parts: Sequence[Arrow]) -> Arrow:
         return combined([self.no_rows, *parts]) if parts else self.no_rows
+
+
+def _find_last_hash(runs: Sequence[Run], first: Any, count: int) -> Any:
+    """Return the end of the range of hashes from `first` on that has about `count` rows."""
+    ahead = sorted([(page[LAST], page[ROWS]) for run in runs for page in run.pages if page[LAST] >= first])
+    reach = int(np.cumsum([rows for _, rows in ahead]).searchsorted(count))
+    return ahead[reach][0] if reach < len(ahead) - 1 else LAST_HASH
 
 
 def _planned(runs: list[Run]) -> list[Run]:

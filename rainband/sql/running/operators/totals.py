@@ -6,6 +6,7 @@ import json
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from decimal import Decimal
+from functools import cached_property
 from itertools import islice
 from typing import Any, override
 
@@ -16,6 +17,7 @@ from rainband import MapState, State, Tuple
 from rainband.sql.decimals import EXACT
 from rainband.sql.plan import DUE, GROUP, LAST
 from rainband.sql.running.operators.append_only import StageBolt, StageOperator
+from rainband.sql.running.operators.earlier_state import move_totals_to_records
 from rainband.sql.running.operators.group_keys import has_float_key, spellings, unsigned
 from rainband.sql.running.tables import SLICED_ROWS, UNFIT, Arrow, combined, with_column
 
@@ -54,6 +56,11 @@ class TotalsOperator(StageOperator):
         self.columns = [*self.holding.sides[0].columns, LAST]
         self.names = sorted(self.holding.merges)
 
+    @cached_property
+    def has_restored_maps(self) -> bool:
+        """It is first asked in a call, because the state is restored after `open`."""
+        return self.scope._count_rows("totals") > 0
+
     def receive_batch(self, tups: list[Tuple]) -> None:
         """All buckets at once, so that the next step needs only one call of DuckDB for them."""
         if self.has_float_key or sum([len(tup.values[-1]) for tup in tups]) > SLICED_ROWS:
@@ -64,6 +71,8 @@ class TotalsOperator(StageOperator):
             self._receive_small(tups)
 
     def receive(self, tup: Tuple) -> None:
+        if self.has_restored_maps:
+            move_totals_to_records(self.bolt, self.scope)
         table = tup.values[-1].select(self.columns)
         self.bolt.context.count_rows(executed=len(table) - 1)
         if self.has_float_key:
@@ -81,6 +90,8 @@ class TotalsOperator(StageOperator):
         totals, versions = [], []
         for tup, piece in zip(tups, pieces, strict=True):
             self.scope.select(tup)
+            if self.has_restored_maps:
+                move_totals_to_records(self.bolt, self.scope)
             totals += self._add(islice(partials, len(piece)))
             versions += [self.bolt.version] * len(piece)
         table = with_column(self._with_totals(table, totals), DUE, pa.array(versions, pa.int64()))
@@ -98,13 +109,10 @@ class TotalsOperator(StageOperator):
     def _add(self, partials: Iterable[tuple[Any, ...]]) -> list[tuple[Any, ...]]:
         """Add them to the selected bucket, which gets a new version. Returns the total after each."""
         merges = [self.holding.merges[name] for name in self.names]
-        older = self.bolt.totals or None
         totals = []
         for group, *values in partials:
             self.scope.enter(group)
             known = self.bolt.total
-            if known is None and older is not None:
-                known = older.pop(group, None)
             totals.append(tuple(values if known is None else map(merged, merges, known, values)))
             self.bolt.total = totals[-1]
         self.scope.enter(None)
@@ -135,15 +143,12 @@ class TotalsOperator(StageOperator):
 
     def _merge_spellings(self, group: str) -> str:
         """Returns the spelling that has the total. Up to release 0.3.0, each could have a total of its own."""
-        texts, totals, older = spellings(group), {}, self.bolt.totals or None
+        texts, totals = spellings(group), {}
         if len(texts) == 1:
             return group
         for text in texts:
             self.scope.enter(text)
-            total = self.bolt.total
-            if total is None and older is not None:
-                total = older.get(text)
-            if total is not None:
+            if (total := self.bolt.total) is not None:
                 totals[text] = total
         first, *others = totals or [group]
         merges = [merge for _, merge in sorted(self.holding.merges.items())]
@@ -151,8 +156,6 @@ class TotalsOperator(StageOperator):
             totals[first] = tuple(map(merged, merges, totals[first], totals[text]))
             self.scope.enter(text)
             del self.bolt.total
-            if older is not None:
-                older.pop(text, None)
         if others:
             self.scope.enter(first)
             self.bolt.total = totals[first]
@@ -161,7 +164,7 @@ class TotalsOperator(StageOperator):
 
 
 class Totals(StageBolt, operator=TotalsOperator):
-    """Each group is a record with a `total`. Earlier releases kept all in `totals`; they move when they change."""
+    """Each group is a record with a `total`. `totals` is only restored: see earlier_state.py."""
 
     total = State[tuple[Any, ...] | None](None)
     totals = MapState[str, tuple[Any, ...]]()
