@@ -39,8 +39,6 @@ def with_last_origins(results: Sequence[Arrow]) -> list[Arrow]:
         )
     )
     last = {number: (side, index) for _, side, index, numbers in candidates for number in numbers}
-    if not last:  # a query that an earlier release has planned does not list them for finite input
-        return list(results)
     origins: list[list[list[int]]] = [[[] for _ in range(len(result))] for result in results]
     for number, (side, index) in last.items():
         origins[side][index].append(number)
