@@ -7,17 +7,14 @@ to outlive what was not checkpointed.
 from __future__ import annotations
 
 import hashlib
-import inspect
 import pickle
 import sqlite3
 import threading
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from functools import partial
 from math import inf
 from os import PathLike
 from pathlib import Path
-from types import CodeType
 from typing import Any
 
 import cloudpickle  # type: ignore[import-untyped]
@@ -26,6 +23,7 @@ import msgspec
 from rainband import InvalidTopology, TopologyContext, Tuple, UsageError
 from rainband.core.fingerprints.callees import fingerprint_callees
 from rainband.core.fingerprints.constants import makings_of
+from rainband.core.migrations.answers import list_first_makings
 from rainband.core.migrations.pickles import unpickle
 from rainband.core.storage.local_files import find_other_spelling
 
@@ -63,7 +61,7 @@ class KeptAnswers:
             raise InvalidTopology(f"keep_mb is {size_mb!r:.80}", "Pass a number of megabytes, at least 0.1")
         self.directory = Path(directory).absolute()
         self.bytes_max = size_mb * 1e6
-        self.version = self.prefix = _hash_of(_older_makings(function))
+        self.version = self.prefix = _hash_of(list_first_makings(function))
         self.fingerprint = _hash_of(makings_of(function))
         self.callees = fingerprint_callees(function)
         self.plain = _hash_of(makings_of(function, has_line_breaks=False))
@@ -174,28 +172,3 @@ def _plain(value: Any) -> object:
 
 def _hash_of(makings: Iterator[object]) -> bytes:
     return hashlib.sha256(repr(list(makings)).encode()).digest()
-
-
-def _older_makings(function: Any) -> Iterator[object]:
-    """What 0.3.0 hashed. It must stay as it is, or the answers of that release would not be found."""
-    values: list[object] = []
-    arguments: list[object] = []
-    while isinstance(function, partial):
-        arguments += [*function.args, *function.keywords.values()]
-        function = function.func
-    owner = getattr(function, "__self__", function)
-    if not inspect.isroutine(owner):
-        values += [getattr(owner, name) for name in vars(type(owner)) if isinstance(vars(type(owner))[name], str)]
-        values += getattr(owner, "__dict__", {}).values()
-    body = inspect.unwrap(function if inspect.isroutine(function) else type(function).__call__)
-    codes = [body.__code__] if hasattr(body, "__code__") else []
-    for code in codes:
-        codes += [one for one in code.co_consts if isinstance(one, CodeType)]
-        yield code.co_code, code.co_names, [one for one in code.co_consts if isinstance(one, str | int | float)]
-        values += [body.__globals__.get(name) for name in code.co_names]
-    for cell in getattr(body, "__closure__", None) or ():
-        with suppress(ValueError):  # a variable that has no value yet
-            values.append(cell.cell_contents)
-    arguments += [*(getattr(body, "__defaults__", None) or ()), *(getattr(body, "__kwdefaults__", None) or {}).values()]
-    yield [value for value in values if isinstance(value, str)]
-    yield [value for value in arguments if isinstance(value, str | int | float)]

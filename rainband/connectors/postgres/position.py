@@ -21,10 +21,10 @@ class KnownTable(NamedTuple):
 class Position(NamedTuple):
     """`place` is an LSN and the number of a change. Releases before 0.2 stored nothing behind `host`.
 
-    `columns` has the numbers of each table's columns, by its oid. They are stored like a table with the oid 0, which
-    the workers of 0.7.0 ignore in a rolling upgrade. `updatable`, which is stored as that table's key, has the oids of
-    the tables in which no generated column has blocked updates. `schema_entries`, which is stored as its entry, pairs
-    the oid of a table with that of the entry that publishes its schema.
+    `columns` has the numbers of each table's columns, by its oid. They are stored like a table with the oid 0.
+    `updatable`, which is stored as that table's key, has the oids of the tables in which no generated column has
+    blocked updates. `schema_entries`, which is stored as its entry, pairs the oid of a table with that of the entry
+    that publishes its schema.
     """
 
     place: tuple[int, int]

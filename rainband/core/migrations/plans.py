@@ -5,6 +5,7 @@ Such a field is missing, or None if a later Nimbus has stored the plan again.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Any
 
 PUSHING_SYSTEMS = (["MQTT broker"], ["webhook"])
@@ -27,6 +28,17 @@ def upgrade_plan(plan: dict[str, Any]) -> dict[str, Any]:
         }
         component.update({name: value for name, value in derived.items() if component.get(name) is None})
     return plan
+
+
+def find_listed_ranges[T](layout: Mapping[str, str], ranges: Mapping[str, T]) -> dict[str, T]:
+    """Return the ranges of a query's step from 0.18.0, which only lists its calls. None may be gone from `ranges`."""
+    rest = f"{layout.get('step', '')}, "
+    found = {}
+    for call in sorted(ranges):
+        if rest.startswith(f"{call}, "):
+            rest = rest.removeprefix(f"{call}, ")
+            found[call] = ranges[call]
+    return {} if rest else found
 
 
 def _guess_confirms(component: dict[str, Any], config: dict[str, Any]) -> str:

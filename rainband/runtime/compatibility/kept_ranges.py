@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from rainband.core.durations import describe_duration
+from rainband.core.migrations.plans import find_listed_ranges
 from rainband.topology.plan import ComponentPlan
 
 Ranges = Mapping[str, tuple[str, float]]
@@ -14,7 +15,7 @@ Ranges = Mapping[str, tuple[str, float]]
 def find_gaps(old: ComponentPlan, new: ComponentPlan) -> Iterator[str]:
     """Describe what the new step needs, but the old one has not kept."""
     needed = new.basis.ranges if new.basis else {}
-    kept = (old.basis.ranges if old.basis else {}) or _find_ranges_of_tail(old, needed)
+    kept = (old.basis.ranges if old.basis else {}) or find_listed_ranges(old.layout, needed)
     name = (old.is_sql and old.id.rpartition("-tail")[0]) or old.id  # the user has written only the first part
     if kept and needed:
         yield from _compare_ranges(name, kept, needed)
@@ -32,14 +33,3 @@ def _compare_ranges(name: str, kept: Ranges, needed: Ranges) -> Iterator[str]:
     needed_s = max([seconds for _, seconds in needed.values()])
     if needed_s > kept_s:
         yield f"'{name}' has kept the rows of {describe_duration(kept_s)}, but now needs {describe_duration(needed_s)}"
-
-
-def _find_ranges_of_tail(old: ComponentPlan, ranges: Ranges) -> Ranges:
-    """Return the ranges of a query's step from 0.18.0, which only lists its calls. None may be gone from `ranges`."""
-    rest = f"{old.layout.get('step', '')}, "
-    found = {}
-    for call in sorted(ranges):
-        if rest.startswith(f"{call}, "):
-            rest = rest.removeprefix(f"{call}, ")
-            found[call] = ranges[call]
-    return {} if rest else found

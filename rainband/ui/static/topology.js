@@ -228,7 +228,7 @@ function ledger(now) {
   const entry = (value, name, kind) => h("div", { class: kind }, h("dt", null, name), h("dd", null, value.toLocaleString("en-US")));
   const link = (name, late) => h("a", { href: lettersOf(now.name, late) }, name);
   const kept = (value, name, late) => (value ? entry(value, link(name, late), "bad") : entry(value, name));
-  // Workers of an earlier release do not report what they store, which gives NaN.
+  // It is NaN while a component has not reported what it stores.
   const stored = Object.values(now.components).reduce((sum, component) => sum + (component.stored_dead_letters ?? NaN), 0);
   const label = ofAllVersions(now, "dead letters");
   const deadLetters = stored < now.dead_letters

@@ -25,13 +25,7 @@ def find_partition(tup: Tuple, fields: Sequence[str], naming: Naming) -> str:
 @lru_cache(maxsize=4096)
 def name_folder(field: str, text: str) -> str:
     """Slashes are escaped, and it is never "..", so no value can leave the folder. Spark refuses an empty value."""
-    return _check_length(field, f"{_escape(field)}={_escape(text) or NO_VALUE}")
-
-
-@lru_cache(maxsize=4096)
-def name_former_folder(field: str, text: str) -> str:
-    """The name before 0.15.0, which escaped each byte of UTF-8."""
-    return _check_length(field, f"{quote(field, safe='')}={quote(text, safe='')}")
+    return check_length(field, f"{_escape(field)}={_escape(text) or NO_VALUE}")
 
 
 def _escape(text: str) -> str:
@@ -39,7 +33,7 @@ def _escape(text: str) -> str:
     return "".join([quote(character, safe="") if character.isascii() else character for character in text])
 
 
-def _check_length(field: str, name: str) -> str:
+def check_length(field: str, name: str) -> str:
     if len(name.encode()) > NAME_BYTES_MAX:
         raise ValueError(f"the value of '{field}' is too long for a folder name")
     return name + "/"

@@ -61,7 +61,7 @@ class Position(NamedTuple):
         return cls(*stored)._replace(item_mark=item_mark, encoding=encoding, sample=sample, download=tuple(download))
 
     def to_tuple(self) -> tuple[object, ...]:
-        """Return it as at most twelve values, which is all that a worker of the previous release can read."""
+        """Return the stored form, which has eleven values, or twelve with a `target`."""
         stored = (*self[:MARKS_AT], (self.item_mark, self.encoding, self.sample, *self.download))
         return (*stored, self.target) if self.target else stored
 

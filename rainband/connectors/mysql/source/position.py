@@ -21,7 +21,7 @@ class KnownTable(NamedTuple):
     columns: tuple[tuple[str, str, str, bool, bool], ...]
     """The name and the `ColumnType` of each column."""
     moves: tuple[tuple[str, str], ...] = ()
-    """The items of its `Moves`. They are stored only if there are any, because release 0.7.0 cannot read them."""
+    """The items of its `Moves`. They are stored only if there are any."""
 
 
 class Position(NamedTuple):

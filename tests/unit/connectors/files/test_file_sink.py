@@ -29,8 +29,8 @@ from rainband import (
     UsageError,
     run_bolt,
 )
+from rainband.connectors.files.sink.earlier_batches import name_former_folder
 from rainband.connectors.files.sink.folders import LocalFolder
-from rainband.connectors.files.sink.partition_folders import name_former_folder
 from rainband.connectors.files.sink.staging import Stage, staged_in
 from rainband.formats import Csv, Json, Lines, MessageEncoder, Parquet, Raw
 from rainband.sinks import FileSink, PrintSink
