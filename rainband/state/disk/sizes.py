@@ -28,7 +28,8 @@ def memory_of(value: Any, depth: int = 0) -> float:
         return max(size, getattr(value, "nbytes", 0))
     if isinstance(value, Tuple):
         return size + memory_of(value._values, depth)
-    if hasattr(type(value), "_memory_bytes"):  # a LongList, most of which is elsewhere
+    # Such as a LongList, most of which is elsewhere. A user's class may have that name for something else.
+    if hasattr(type(value), "_memory_bytes") and type(value).__module__.startswith("rainband."):
         return float(value._memory_bytes())
     if isinstance(value, dict):
         return size + memory_of_items(value, depth) + memory_of_items(value.values(), depth)

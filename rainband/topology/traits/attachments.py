@@ -1,12 +1,12 @@
-"""Reads what rainband attaches to users' own components: served functions, options and readers of elements.
+"""Attaches served functions, options and readers of elements to users' own components, and reads them.
 
 Stored pickles fix the names of these attributes, and a user's class may use them for something else. So a value counts
-only if it has the type that rainband gives it.
+only if it has the type that rainband gives it, and it gets a spare name if the usual one is taken.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from rainband.topology.traits.spout_abilities import RowAbility
@@ -26,46 +26,62 @@ class ElementMaker:
         raise NotImplementedError
 
 
+_IS_ATTACHED: dict[str, Callable[[Any], bool]] = {
+    "_served": lambda value: type(value) is tuple and bool(value) and isinstance(value[0], ServedFunction),
+    "_option_hooks": lambda value: type(value) is tuple and all(map(callable, value)),
+    "_passed_options": lambda value: type(value) is dict,
+    "_element_of": lambda value: isinstance(value, ElementMaker),
+}
+
+
+def attach(component: Any, name: str, value: object) -> None:
+    """Set one of these attributes of a component or a class, without replacing or hiding one of the user's."""
+    found = [_read_all(owner)[name] for owner in _list_owners(component) if name in _read_all(owner)]
+    is_override = name == "_element_of" and isinstance(component, RowAbility)
+    if not is_override and not all(map(_IS_ATTACHED[name], found)):
+        name = _name_spare(name)
+    if isinstance(component, type):
+        setattr(component, name, value)
+    else:
+        vars(component)[name] = value  # its class may be frozen
+
+
 def list_served(bolt: Any) -> tuple[Any, ...]:
     """Return the functions that a bolt serves, or a class of bolts."""
-    for owner in bolt.__mro__ if isinstance(bolt, type) else (bolt, *type(bolt).__mro__):
-        functions = _read_own(owner, "_served")
-        if type(functions) is tuple and functions and isinstance(functions[0], ServedFunction):
-            return functions
-    return ()
-
-
-def find_request_key(bolt: object) -> Callable[[Any], object] | None:
-    """Return the function of the `key_by` before a bolt that serves functions, unless it only reads fields."""
-    function = _read_own(bolt, "_key_of_request")
-    return function if callable(function) else None
-
-
-def find_input_model(bolt: object) -> type | None:
-    """Return the model of the elements of a bolt that serves functions, if its `key_by` only reads fields."""
-    model = _read_own(bolt, "_input_model")
-    return model if isinstance(model, type) else None
+    return next(filter(None, [_find_attached(owner, "_served") for owner in _list_owners(bolt)]), ())
 
 
 def list_option_hooks(bolt: object) -> tuple[Callable[[Exception], object], ...]:
     """Return what a stream was given as the bolt's `after_failure`."""
-    hooks = _read_own(bolt, "_option_hooks")
-    return hooks if type(hooks) is tuple and all(map(callable, hooks)) else ()
+    return _find_attached(bolt, "_option_hooks") or ()
 
 
 def passed_options(bolt: object) -> dict[str, Any]:
     """Return the options of a bolt that were given as arguments, such as those of a stream's step."""
-    options = _read_own(bolt, "_passed_options")
-    return dict(options) if type(options) is dict else {}
+    return dict(_find_attached(bolt, "_passed_options") or {})
 
 
 def find_element_maker(spout: object) -> Callable[[Tuple], Any] | None:
     """Return what makes the argument of a spout's `event_time` function from a row, or None if it gets the row."""
-    maker = _read_own(spout, "_element_of")
-    if isinstance(maker, ElementMaker):
+    maker: ElementMaker | None = _find_attached(spout, "_element_of")
+    if maker is not None:
         return maker
     return spout._element_of if isinstance(spout, RowAbility) else None
 
 
-def _read_own(owner: object, name: str) -> Any:
-    return getattr(owner, "__dict__", {}).get(name)
+def _find_attached(owner: object, name: str) -> Any:
+    attributes = _read_all(owner)
+    value = attributes.get(_name_spare(name), attributes.get(name))
+    return value if _IS_ATTACHED[name](value) else None
+
+
+def _name_spare(name: str) -> str:
+    return f"_{name}__"
+
+
+def _list_owners(component: object) -> tuple[object, ...]:
+    return component.__mro__ if isinstance(component, type) else (component, *type(component).__mro__)
+
+
+def _read_all(owner: object) -> Mapping[str, Any]:
+    return getattr(owner, "__dict__", {})

@@ -47,6 +47,7 @@ class SourceAbility:
         """Raise UsageError if it had nothing to read when it was made."""
 
     def _describe_source(self) -> SourceTraits:
+        """The traits of its source. It must not open a connection."""
         return SourceTraits()
 
     def _find_wall_clock_delay_s(self, usual_s: float | None) -> float | None:

@@ -9,6 +9,8 @@ import pytest
 import rainband
 from rainband import Bolt, LocalCluster, ReliableSpout, Sink, State, StatefulBolt, TopologyBuilder, drive_topology
 from rainband.drpc import serve
+from rainband.state.disk.sizes import memory_of
+from rainband.streams import StreamBuilder
 from rainband.tables import EnrichBolt
 
 WRITTEN = []
@@ -107,3 +109,55 @@ def test_such_a_job_can_be_driven_and_serve_a_function(make):
     with drive_topology(build(make, Served)) as job:
         job.send("numbers", {"n": 2, "at": 2})
         assert job.call("read", {"name": "number 2"}) == 2
+
+
+def test_a_class_that_serves_a_function_keeps_the_names_that_rainband_attaches():
+    class Counting(Total):
+        _served = 0
+
+        def __init__(self):
+            self._key_of_request = self._input_model = ValueError
+
+        def execute(self, tup):
+            self._served += 1
+            super().execute(tup)
+
+        @serve
+        def read(self, request):
+            return [self.total, self._served]
+
+    with drive_topology(build(lambda kind: kind(), Counting)) as job:
+        job.send("numbers", {"n": 2, "at": 2})
+        assert job.call("read", {"name": "number 2"}) == [2, 1]
+
+
+def test_a_stream_replaces_no_attribute_of_the_users_spout_or_sink():
+    class Doubles(Numbers):
+        def _element_of(self, n):
+            return [2 * n, n]
+
+        def next_tuple(self):
+            self.emit(self._element_of(1), message_id=1)
+            self.finish()
+
+    class Labels(Sink):
+        _option_hooks, _passed_options = "hooks", "options"
+
+        def write(self, tups, batch):
+            WRITTEN.extend((tup["n"], self._option_hooks, self._passed_options) for tup in tups)
+
+    WRITTEN.clear()
+    builder = StreamBuilder("job")
+    numbers = builder.source(Doubles()).map(lambda row: row["n"])
+    numbers.write(Labels(), fields=["n"], after_failure=print, after_failure_on=(OSError,))
+    with LocalCluster(virtual_clock=True) as cluster:
+        cluster.submit(builder.create_topology()).wait_drained(60)
+    assert WRITTEN == [(2, "hooks", "options")]
+
+
+class Host:
+    _memory_bytes = 1024
+
+
+def test_a_value_in_the_state_may_have_the_name_by_which_long_lists_tell_their_size():
+    assert 0 < memory_of(Host()) < 1024
