@@ -206,6 +206,18 @@ def test_older_files_give_null_for_a_new_column(orders):
         catch_up(orders.spout(outputs=["id", "city"]))
 
 
+@pytest.mark.parametrize("options", [{}, {"key": ["id"]}, {"outputs": ["id", "cents"]}], ids=str)
+def test_an_element_has_a_later_column_unless_the_fields_are_given(orders, options):
+    builder = StreamBuilder("zones")
+    builder.source(orders.spout(**options), name="orders").map(lambda row: row.get("zone", "none"), name="zone")
+    topology = builder.create_topology()
+    orders.add_column("zone", arrow.string())
+    orders.append((3, 30, "north"))
+    result = complete_topology(topology)
+    zones = [zone for (zone,) in result.emitted("zone")]
+    assert (len(zones), zones.count("north")) == (3, 0 if "outputs" in options else 1)
+
+
 def test_a_renamed_column_is_refused_by_its_old_name(tmp_path):
     lake = fill(Iceberg(tmp_path))
     _, position = catch_up(spout := lake.spout(follow=True))

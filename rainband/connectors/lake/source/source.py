@@ -112,9 +112,10 @@ class LakeSource(SnapshotSource):
         """Return those columns of the table that the rows are made of. Raises Impasse if one is lacking."""
         fields = self.context.decoder.fields
         self._check_columns(names, fields)
-        fields.note_names(names)
+        if fields._has_fixed_reader:
+            fields.note_names(names)
         wanted = {names[place] for place in find_wanted(fields, names)}.union(self.find_key(names))
-        if find_needs(fields) is Needs.ALL_KEYS or not wanted:
+        if fields._keeps_others or find_needs(fields) is Needs.ALL_KEYS or not wanted:
             return names
         return [name for name in names if name in wanted]
 

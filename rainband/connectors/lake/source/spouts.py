@@ -30,6 +30,8 @@ from rainband.sources.spout import Model, SourceSpout
 class LakeSpout(SourceSpout[Model]):
     """The base of the spouts for lake tables. It takes the fields from the table unless they are given."""
 
+    _has_guessed_json = True  # a later commit may add a column
+
     def __init__(self, source: LakeSource, outputs: Sequence[str], of: type[Model] | None, event_time: Any) -> None:
         _check_options(type(self).__name__, source)
         self._lake_source = source
