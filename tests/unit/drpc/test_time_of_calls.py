@@ -130,6 +130,27 @@ def test_a_change_in_a_backlog_lasts_for_its_time_to_live():
         assert not reserve(job, "ben")
 
 
+class Shown(WithTtl):
+    @serve
+    def is_held(self, request):
+        return bool(self.holds)
+
+
+@pytest.mark.slow
+def test_a_hold_that_a_read_has_seen_expire_stays_expired_after_a_crash():
+    with drive_topology(build(Shown)) as job:
+        job.advance(NOW)
+        job.send("payments", ["tea", "zoe", NOW])
+        assert reserve(job, "ann")
+        job.advance(HOLD_S - 60)
+        assert reserve(job, "ben", item="mug")
+        job.advance(120)
+        assert not job.call("is_held", {"item": "gift"})
+        job.advance(20)
+        job.kill_worker()
+        assert [job.call("is_held", {"item": item}) for item in ("gift", "mug")] == [False, True]
+
+
 class Flaky(WithTimer):
     has_failed = False
 
