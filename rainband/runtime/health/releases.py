@@ -24,8 +24,9 @@ def find_mixed_releases(now: Statistics) -> list[Finding]:
     return [Finding(Verdict.HEALTHY, "mixed_releases", text, cure)]
 
 
-def find_unasked_functions(terms: Terms) -> list[Finding]:
+def find_unasked_functions(now: Statistics, terms: Terms) -> list[Finding]:
     """Return a finding for each function of 0.19.0 that would be called again. It may be a feed, so it is no fault."""
+    reported = {name: spout.counted_twice_by for name, spout in now.components.items() if spout.counted_twice_by}
     return [
         Finding(
             Verdict.HEALTHY,
@@ -35,5 +36,5 @@ def find_unasked_functions(terms: Terms) -> list[Finding]:
             f"Declare it, and deploy the job. {advise_on_function(spout)}.",
             spout,
         )
-        for spout, bolt in terms.repeating_functions.items()
+        for spout, bolt in {**terms.repeating_functions, **reported}.items()
     ]

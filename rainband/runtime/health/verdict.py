@@ -99,7 +99,7 @@ def with_health(
     findings = findings or ([] if now.drained else list(proofs.of_backlog(now, lately)))
     findings += unsaved
     waits = [*find_waits_for_histories(now), *find_waits_for_quiet_sources(now), *find_waits_for_tables(now, findings)]
-    notes = [*find_mixed_releases(now), *find_unasked_functions(terms), *waits, *notes]
+    notes = [*find_mixed_releases(now), *find_unasked_functions(now, terms), *waits, *notes]
     is_healthy = not findings
     findings = list(explain_errors([*sorted(findings, key=rank), *sorted(tolerated, key=rank)], now, lately, terms))
     findings.sort(key=lambda finding: finding.verdict is Verdict.HEALTHY)

@@ -12,6 +12,7 @@ import pytest
 
 from rainband import LocalCluster, Refused, UsageError
 from rainband.nimbus.reporting.plan_traits import terms_of
+from rainband.records.statistics import Statistics
 from rainband.runtime.health.releases import find_unasked_functions
 from rainband.sinks import FileSink
 from rainband.sources import IterableSpout
@@ -224,9 +225,25 @@ def as_previous_release(topology):
 
 
 def test_health_names_a_function_of_the_previous_release_that_would_count_twice():
-    (finding,) = find_unasked_functions(terms_of(as_previous_release(count())))
+    (finding,) = find_unasked_functions(Statistics("job"), terms_of(as_previous_release(count())))
     assert (finding.verdict, finding.component) == ("healthy", "rows")
     assert "`count` counts any item that it repeats twice" in finding.text
     for safe in (count(repeatable=True), count([1, 2]), use_table(pages, 1)):
-        assert find_unasked_functions(terms_of(as_previous_release(safe))) == []
-    assert find_unasked_functions(terms_of(count().plan)) == []
+        assert find_unasked_functions(Statistics("job"), terms_of(as_previous_release(safe))) == []
+    assert find_unasked_functions(Statistics("job"), terms_of(count().plan)) == []
+
+
+class Pages(IterableSpout):
+    def __init__(self, **options):
+        super().__init__(pages, **options)
+
+
+def test_a_function_of_the_previous_release_is_also_known_in_a_subclass(cluster):
+    topology = count(Pages())
+    topology.plan = as_previous_release(topology)
+    running = cluster.submit(topology)
+    assert not wait_for(running, lambda: 4 in RESULTS)
+    running.wait_until(lambda now: "repeating_function" in [finding.kind for finding in now.health.findings], 30)
+    with pytest.raises(Refused, match="'count' may count its items again"):
+        cluster.submit(count(Pages(repeatable=True)), replace=True)
+    cluster.submit(count(Pages(live=True)), replace=True)
