@@ -1,7 +1,8 @@
 """Spells keys for people and for JSON, and reads them back. The command line, REST and the web UI all use it. Pure.
 
 A part of a key has one JSON form, which is text for a UUID, a date or a decimal. Its word is that form, without the
-quotes where they add nothing. Neither says which type the part has, so reading gives all values that are spelled so.
+quotes where they add nothing. The form does not say which type the part has, so reading gives all values that have it.
+A word stands for a number, a date or the like first, and else for text. So text that reads as one keeps its quotes.
 """
 
 from __future__ import annotations
@@ -74,14 +75,24 @@ def _spell_part(part: Any) -> str:
     form = to_json_form(part)
     if isinstance(part, bytes):
         word = repr(part)
-    elif isinstance(form, str) and form.isprintable() and form[:1] not in ("", "-") and parse_word(form) == form:
-        word = form  # with a dash in front, it would be taken for an option
+    elif isinstance(form, str) and _may_be_bare(form) and not (isinstance(part, str) and find_twins(form)):
+        word = form
     else:
         word = json.dumps(form, ensure_ascii=False, separators=(",", ":"))
         word = word if word.isprintable() else json.dumps(form, separators=(",", ":"))
     if not isinstance(form, str) or "'" in word:
         return f'"{word}"' if "'" in word and not re.search(r'["$`!\\]', word) else shlex.quote(word)
     return f"'{word}'"
+
+
+def _may_be_bare(text: str) -> bool:
+    """Whether a word needs no double quotes. With a dash in front, it would be taken for an option."""
+    return text.isprintable() and text[:1] not in ("", "-") and parse_word(text) == text
+
+
+def find_twins(text: str) -> list[Any]:
+    """Return the values of other types whose word is this text, such as a date. Bytes have a word of their own."""
+    return [value for value in _read_typed(text) if not isinstance(value, bytes) and to_json_form(value) == text]
 
 
 def parse_word(word: str) -> Any:

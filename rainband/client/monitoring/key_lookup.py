@@ -14,6 +14,7 @@ from rainband.errors import UsageError, did_you_mean
 from rainband.state.key_text import (
     READINGS_MAX,
     Key,
+    find_twins,
     freeze_form,
     needs_scan,
     parse_word,
@@ -96,10 +97,10 @@ def list_forms(words: Sequence[str], bolt: ComponentPlan) -> list[Key]:
 
 
 def parse_words(words: Sequence[str]) -> list[Key]:
-    """Return each way to read the words as JSON forms. 17 is a number in the first place, and else text."""
+    """Return each way to read the words as parts. 17 is a number first, 2026-03-02 a date, and else they are text."""
     if len(words) > WORDS_MAX:
         raise UsageError(f"a key has at most {WORDS_MAX} parts", "Put quotes around a part that has spaces")
-    choices = [[word] if (parsed := parse_word(word)) == word else [parsed, word] for word in words]
+    choices = [[*find_twins(word), word] if (parsed := parse_word(word)) == word else [parsed, word] for word in words]
     return list(islice(product(*choices), READINGS_MAX))
 
 
@@ -127,7 +128,8 @@ def arrange_parts(parts: Key, bolt: ComponentPlan) -> Iterator[Key]:
 def _to_seconds(start: Any) -> Any:
     """A window's start may also be written as a time with its zone."""
     with suppress(TypeError, ValueError):
-        if (moment := datetime.fromisoformat(start)).tzinfo is not None:
+        moment = start if isinstance(start, datetime) else datetime.fromisoformat(start)
+        if moment.tzinfo is not None:
             return moment.timestamp()
     return start
 

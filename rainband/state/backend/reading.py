@@ -25,6 +25,7 @@ def state_of(
     """
     names = tuple(key[:key_fields])
     row: object = names[0] if bare and names else names
+    has_row = bool(names) or not key_fields  # without a key, the row of the key () is not meant
     window = key[key_fields] if len(key) > key_fields else None
     found: dict[str, Any] = {}
     for name, table in tables.items():
@@ -33,7 +34,7 @@ def state_of(
         if table.shared:
             row_of: object = SHARED if not key else ABSENT
         elif window is None:
-            row_of = row
+            row_of = row if has_row else ABSENT
         else:
             row_of = find_window(table.rows, row, window, records)
         value = table.peek(row_of) if peeks else table.shown(row_of)

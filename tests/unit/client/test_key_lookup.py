@@ -188,3 +188,17 @@ def test_an_edit_of_two_keys_that_are_written_alike_is_refused(start, capsys):
     assert run(["state", "job", "total", str(ID), "--delete"]) != 0
     assert "two keys that are written alike" in capsys.readouterr().err
     assert len(job.post()["keys"]) == 2
+
+
+def test_the_empty_tuple_is_one_key(start):
+    assert list(start(count_keys([(), "tea"])).check_listed_keys()) == ["'[]'", "'tea'"]
+
+
+def test_a_key_is_told_from_the_text_that_spells_it(start):
+    typed = [ID, date(2026, 3, 2), datetime(2026, 3, 2, 10, tzinfo=UTC), float("inf")]
+    job = start(count_keys([*typed, str(ID), "2026-03-02", "2026-03-02T10:00:00Z", "Infinity", "2026-03-03"]))
+    listed = dict(line.rsplit(": ", 1) for line in job.type("--all"))
+    assert len(listed) == 9
+    assert [job.type(*shlex.split(text))[0] for text in listed] == list(listed.values())
+    assert job.post(texts=list(listed))["states"] == job.post()["states"]
+    assert job.type("2026-03-03") == ["value = 9"]
