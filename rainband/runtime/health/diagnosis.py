@@ -55,6 +55,7 @@ READ_MORE = "Read more per call, or add tasks and workers with rebalance -p."
 UNBLOCK = "If it waits for data there, set blocking = True, or return at once when there is no row."
 WAITING_SPOUTS = 0.3  # of a worker's time. They get about half of it while other tasks have work
 SLOW_FUNCTIONS = 0.4  # of a full worker's time. Beside a backlog, served functions get no more than half of it
+SLOW_ROWS = 0.55  # of that time. Rows get so much only if the functions leave some of their half unused
 SLOWER_BOLT = 1.5  # a bolt that is this many times as busy as those spouts is the bottleneck instead
 SLOW_ROW_S = 0.001  # in next_tuple: a spout that needs less for a row does not wait
 UNDIVIDED = "Its grouping or topology.max.task.parallelism rules out more tasks. Change that, or make it faster."
@@ -86,14 +87,12 @@ def diagnose(statistics: Statistics, has_budget: bool = False, terms: Terms = US
     # A queue takes a while to fill, and until then no spout is held back.
     crowded = [task for task in statistics.tasks if (task.host, task.port) in places and task.busy >= SOME_WORK]
     piles_up = any(task.queued > task.concurrency + QUEUE_S * task.executed_per_s for task in beside + crowded)
-    if (function := _slow_function(statistics, loads, terms)) is not None:
-        return function
-    if statistics.drained:
-        names = listed([f"`{name}`" for component in statistics.components.values() for name in component.functions])
-        text = f"The sources have ended, and it keeps serving {names}."
-        return Diagnosis(Cause.SLOW_SOURCE, text, component=held_back.component)
     if (sink := _slow_writes(statistics, terms)) is not None:
         return sink
+    # Calls fill the time that the rows leave while they wait for a bolt outside the loop.
+    waits_outside_loop = bool(beside) and (held_back.blocked >= HELD_BACK or piles_up)
+    if not waits_outside_loop and (serving := _diagnose_serving(statistics, loads, terms, held_back)) is not None:
+        return serving
     if (waiting := _waiting_spout(statistics)) is not None:
         return waiting
     if held_back.blocked < HELD_BACK and not waits_for_turn and not piles_up:
@@ -305,11 +304,26 @@ def _slow_writes(statistics: Statistics, terms: Terms) -> Diagnosis | None:
     return None
 
 
+def _diagnose_serving(
+    statistics: Statistics, loads: Sequence[WorkerLoad], terms: Terms, spout: ComponentStatistics
+) -> Diagnosis | None:
+    """Explain that served functions are the limit, or are all that is left to do."""
+    if (function := _slow_function(statistics, loads, terms)) is not None:
+        return function
+    if not statistics.drained:
+        return None
+    names = listed([f"`{name}`" for component in statistics.components.values() for name in component.functions])
+    text = f"The sources have ended, and it keeps serving {names}."
+    return Diagnosis(Cause.SLOW_SOURCE, text, component=spout.component)
+
+
 def _slow_function(statistics: Statistics, loads: Sequence[WorkerLoad], terms: Terms) -> Diagnosis | None:
     """Explain that the calls of a served function fill one of the full loops of `loads`, if they do."""
     for load in loads:
         tasks = [task for task in statistics.tasks if (task.host, task.port) == (load.host, load.port)]
-        if (busy := sum(task.busy_serving for task in tasks)) >= SLOW_FUNCTIONS:
+        busy = sum(task.busy_serving for task in tasks)
+        busy_with_rows = sum(task.busy - task.busy_serving for task in tasks if task.concurrency == 0)
+        if busy >= SLOW_FUNCTIONS and busy_with_rows < SLOW_ROWS:
             bolt = statistics.components[max(tasks, key=lambda task: task.busy_serving).component]
             name, function = max(bolt.functions.items(), key=lambda item: item[1].busy)
             text = (

@@ -16,6 +16,7 @@ from rainband.records.statistics import (
     Cause,
     ComponentStatistics,
     EdgeStatistics,
+    FunctionStatistics,
     Latency,
     Statistics,
     TaskStatistics,
@@ -252,6 +253,33 @@ def test_bolts_beside_the_loop_are_full_when_all_their_calls_go_on() -> None:
     found = diagnose(Statistics("shop", window_s=5.0, components=components, tasks=tasks, edges=edges))
     assert found.text == "`fetch` is the bottleneck: 100% busy, 250 ms per call; `rows` is waiting for it."
     assert found.cure == "Raise its max_in_flight, which is 64, or give it more tasks."
+
+
+@pytest.mark.parametrize(
+    ("serving", "sink", "row_age_s", "words"),
+    [
+        (0.9, {"busy": 0.05}, 1, "The function `score` of `card` is the bottleneck"),
+        (0.5, {"busy": 0.48}, 1, "The function `score` of `card` is the bottleneck"),
+        (0.41, {"busy": 0.58}, 1, "59% of the time in `store` and 41% of the time in `card`"),
+        (0.9, {"busy": 1.0, "concurrency": 1}, 1, "`store` is the bottleneck"),
+        (0.9, {"busy": 0.0}, 60, "`store` is the bottleneck: rows wait 60 s for its writes."),
+    ],
+    ids=["calls", "calls take their half", "sink on the loop", "blocking sink", "batches pile up"],
+)
+def test_a_served_function_is_not_blamed_for_a_slow_sink(serving, sink, row_age_s, words):
+    components = {
+        "rows": ComponentStatistics("rows", kind="spout", blocked=0.9),
+        "card": ComponentStatistics("card", kind="bolt", functions={"score": FunctionStatistics(busy=serving)}),
+        "store": ComponentStatistics("store", kind="bolt", row_age_s=row_age_s, call_s=0.5),
+    }
+    tasks = (
+        TaskStatistics(1, "rows", "h", 1, blocked=0.9),
+        TaskStatistics(2, "card", "h", 1, busy=serving, busy_serving=serving),
+        TaskStatistics(3, "store", "h", 1, **sink),
+    )
+    loads = (WorkerLoad("h", 1, loop=0.99),)
+    now = Statistics("shop", window_s=5.0, components=components, tasks=tasks, worker_loads=loads)
+    assert words in diagnose(now, terms=Terms({"store": ComponentTerms(is_sink=True)})).text
 
 
 def test_a_topology_without_slots_says_how_many_it_needs() -> None:
