@@ -46,7 +46,7 @@ class FixedRows(Spout, SourceAbility):
 
     @override
     def _find_wall_clock_delay_s(self, usual_s: float | None) -> None:
-        """Only the rows move the watermark of a test."""
+        """Return None, because only the rows move the watermark of a test."""
 
     def open(self, context: TopologyContext) -> None:
         self.step = len(context.tasks())

@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 import re
 import secrets
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from itertools import islice, product
@@ -88,17 +88,21 @@ class StateRoute:
                 found: dict[str, Any] = {"states": [state for _, state in answers]}
                 found |= _hint(reader, [key for key, state in answers if key is not None and not state])
             elif wanted.texts is not None:
-                bolt = self._find_bolt(reader)
-                answers = find_keys(reader, [list_forms_of_text(text, bolt) for text in wanted.texts])
-                found = {"states": [state for _, state in answers]}
-                unknown = [text for text, (_, state) in zip(wanted.texts, answers, strict=True) if not state]
-                if hint := next(filter(None, [describe_wrong_length(text, bolt) for text in unknown]), ""):
-                    found["hint"] = hint
+                found = self._answer_texts(reader, wanted.texts)
             else:
                 page = reader.page(self._page_at(wanted.cursor, wanted.limit))
                 found = {"states": [state for _, state in page.pairs], "keys": [key for key, _ in page.pairs]}
                 found["cursor"] = page.next and self._cursor_of(page.next, page.hides_keys)
         return msgspec.json.encode(found).decode()
+
+    def _answer_texts(self, reader: StateReader, texts: Sequence[str]) -> dict[str, Any]:
+        """Return the states of keys that are spelled as on the command line, with a hint if one has a wrong length."""
+        bolt = self._find_bolt(reader)
+        states = [state for _, state in find_keys(reader, [list_forms_of_text(text, bolt) for text in texts])]
+        for text, state in zip(texts, states, strict=True):
+            if not state and (hint := describe_wrong_length(text, bolt)):
+                return {"states": states, "hint": hint}
+        return {"states": states}
 
     def _find_keys(self, reader: StateReader, keys: list[Key]) -> list[Found]:
         """A stream stores several fields as one tuple, which a request may leave flat. Only then is the plan needed."""

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from rainband.client.client import Client
     from rainband.client.running import Running
     from rainband.records.letters import StoredLetters
-    from rainband.records.statistics import Statistics
+    from rainband.records.statistics import ComponentStatistics, Statistics
 
 SHOWN = 100
 UNGROUPED_MAX = 10  # so few can be read one by one
@@ -173,12 +173,17 @@ def list_other_bolts(statistics: Statistics, component: str | None) -> list[str]
     return sorted(reached - {component})
 
 
+def list_storing(statistics: Statistics, component: str | None) -> list[ComponentStatistics]:
+    """Return the components that may have dead letters to replay, or only `component` if it is one of them."""
+    storing = [part for part in statistics.components.values() if part.stored_dead_letters != 0]
+    return [part for part in storing if component in (None, part.component)]
+
+
 def replay_letters(running: Running, component: str | None, yes: bool, as_json: bool, out_of_order: bool) -> int:
     """Replay, and ask first if old rows could be late, be repeated or replace newer ones. Returns the exit code."""
     statistics = running.statistics()
     repair = statistics.window_repair
-    storing = [part for part in statistics.components.values() if part.stored_dead_letters != 0]
-    chosen = [part for part in storing if component in (None, part.component)]
+    chosen = list_storing(statistics, component)
     warnings = []
     if reached := list_other_bolts(statistics, component):
         names = ", ".join(map(repr, reached))

@@ -20,7 +20,9 @@ def describe_effect(mapping: StateMapping, statistics: Statistics | None) -> str
         return ""
     labels = {spout.id: mapping.new.labels.get(spout.id, spout.id) for spout in spouts}
     fresh = sorted([labels[spout.id] for spout in spouts if spout.id not in before])
-    changed = sorted([labels[one.id] for one in spouts if one.id in before and before[one.id].reads != one.reads])
+    changed = sorted(
+        [labels[spout.id] for spout in spouts if spout.id in before and before[spout.id].reads != spout.reads]
+    )
     if fresh or changed:
         facts = [f"The input of {', '.join(changed)} has changed."] * bool(changed)
         facts += [f"There is no saved position for {', '.join(fresh)}."] * bool(fresh)

@@ -39,7 +39,9 @@ def finish_pushed_rows(cluster: LocalCluster, patience_s: float) -> None:
 
 def _jobs_with_pushed_rows(engine: Engine) -> list[ClosingJob]:
     buffers = {
-        topology_id: [rows for one in submitted.topology.parts() if (rows := ability(one, ReadingAbility)._pushed_rows)]
+        topology_id: [
+            rows for part in submitted.topology.parts() if (rows := ability(part, ReadingAbility)._pushed_rows)
+        ]
         for topology_id, submitted in engine.submitted_topologies.items()
     }
     if not any(buffers.values()):

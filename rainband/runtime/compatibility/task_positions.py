@@ -56,4 +56,4 @@ def has_stale_entries(old: ComponentPlan, new: ComponentPlan, positions: Sequenc
         return False
     first: dict[Any, Any] = {}
     entries = [(first.setdefault(name, at), at) for position in positions for name, at in position.items()]
-    return any(one != other and not isinstance(other, int | float) for one, other in entries)
+    return any(first_at != at and not isinstance(at, int | float) for first_at, at in entries)

@@ -13,7 +13,10 @@ SOME_FAIL = 0.05  # of the calls in which the function ran
 
 
 def find_failing_functions(now: Statistics, component: ComponentStatistics, trend: Trend) -> Iterator[Finding]:
-    """Invalid requests are their callers' fault, so they count for nothing."""
+    """Yield a finding for each served function that keeps raising.
+
+    Invalid requests are their callers' fault, so they count for nothing.
+    """
     name = component.component
     for function in component.functions:
         errors = trend.served_calls[function, "error"]

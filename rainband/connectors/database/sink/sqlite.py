@@ -144,7 +144,10 @@ class SqliteTable(Table):
             self.required -= primary
 
     def may_fill_required(self, connection: Connection) -> bool:
-        """Only a trigger that diverts the row can, since SQLite's cannot change it."""
+        """Whether a row may lack a required column.
+
+        That takes a trigger that diverts it, since SQLite's cannot change it.
+        """
         query = "SELECT 1 FROM sqlite_master WHERE type = 'trigger' AND tbl_name = ? COLLATE NOCASE"
         return connection.exec_driver_sql(query, (self.name,)).first() is not None
 

@@ -273,11 +273,11 @@ def _as_of_conditions(left: Relation, right: Relation, item: Item) -> Conditions
             others.append(condition)
     limit = None
     for condition in others:
-        found = _parse_age_limit(condition, moments) if moments and not limit else None
-        if found is None or left.type_of(found.span) != "INTERVAL":
+        age_limit = _parse_age_limit(condition, moments) if moments and not limit else None
+        if age_limit is None or left.type_of(age_limit.span) != "INTERVAL":
             problem = "an ASOF JOIN of unbounded streams cannot have this condition"
             raise QueryRefused(at(condition, problem), _advise_for_condition(condition, moments, right, item))
-        limit = found
+        limit = age_limit
     if not moments or item.kind not in ASOF_KINDS:
         problem = f"this {item.kind} JOIN of unbounded streams is not supported"
         raise QueryRefused(at(item.node, problem), _advise_without_asof(item))

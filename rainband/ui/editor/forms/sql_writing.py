@@ -72,12 +72,12 @@ def is_cast_parameter(value: str) -> bool:
 
 def write_number(value: str) -> str:
     """Return the SQL for a number in any usual spelling, such as `.5`, `+5` or `1e3`, or "" for other text."""
-    if not (found := NUMBER.fullmatch(value.strip())):
+    if not (match := NUMBER.fullmatch(value.strip())):
         return ""
-    sign = "" if found["sign"] in ("", "+") else "-"
-    whole = (found["whole"] or "").replace("_", "").lstrip("0") or "0"
-    fraction = f".{found['fraction']}" if found["fraction"] else ""
-    return f"{sign}{whole}{fraction}{found['exponent'] or ''}"
+    sign = "" if match["sign"] in ("", "+") else "-"
+    whole = (match["whole"] or "").replace("_", "").lstrip("0") or "0"
+    fraction = f".{match['fraction']}" if match["fraction"] else ""
+    return f"{sign}{whole}{fraction}{match['exponent'] or ''}"
 
 
 def guess_number(value: str) -> str:

@@ -193,12 +193,15 @@ def _check_lengths(values: Values) -> Iterator[Mistake]:
 
 
 def _count_milliseconds(duration: str) -> int:
-    found = DURATION.fullmatch(duration)
-    return int(found[1]) * MILLISECONDS[found[2].lower().removesuffix("s")] if found else 0
+    match = DURATION.fullmatch(duration)
+    return int(match[1]) * MILLISECONDS[match[2].lower().removesuffix("s")] if match else 0
 
 
 def _check_rounding(row: Values, column: Column | None) -> Mistake | None:
-    """SQL converts a number in quotes to the type of the column, so `qty > '0.5'` would mean `qty > 1`."""
+    """Return the mistake of a number that its column would round.
+
+    SQL converts a number in quotes to the type of the column, so `qty > '0.5'` would mean `qty > 1`.
+    """
     if column is None or column.family != "number" or column.type in ("DOUBLE", "FLOAT") or row.get("family") != "text":
         return None
     scale = re.search(r",\s*(\d+)\)", column.type)

@@ -62,8 +62,8 @@ def describe_output(step: Step, parameters: Mapping[str, str]) -> str:
 
 def find_embedded_parameter(step: Step, option: str) -> str:
     """Return advice for an option whose text has a `$name`, which is a parameter only by itself, or ""."""
-    if not (found := re.search(r"\$[^\W\d]\w*", text := read_option(step, option, {}))):
+    if not (match := re.search(r"\$[^\W\d]\w*", text := read_option(step, option, {}))):
         return ""
-    parts = [f"'{text[: found.start()]}'", found[0], f"'{text[found.end() :]}'"]
+    parts = [f"'{text[: match.start()]}'", match[0], f"'{text[match.end() :]}'"]
     joined = " || ".join([part for part in parts if part != "''"])
-    return f"A parameter must fill its whole field. Enter only `{found[0]}`, or write `{joined}` in the SQL"
+    return f"A parameter must fill its whole field. Enter only `{match[0]}`, or write `{joined}` in the SQL"

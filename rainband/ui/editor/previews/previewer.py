@@ -145,7 +145,9 @@ class Trial:
         if rejection := self._find_rejection(statement, step):
             return msgspec.structs.replace(found, error=rejection, **self._guess(step))
         about_sink = " ".join(filter(None, [self._about_key(step), describe_output(step, self.order.parameters)]))
-        about_sample = "" if about_sink else next((one.note for one in self.results.get(step, []) if one.note), "")
+        about_sample = (
+            "" if about_sink else next((result.note for result in self.results.get(step, []) if result.note), "")
+        )
         note = about_sink or about_sample
         return msgspec.structs.replace(found, note=note, note_is_about_sample=bool(about_sample), **self._guess(step))
 
