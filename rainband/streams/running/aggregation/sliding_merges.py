@@ -87,7 +87,7 @@ class RunOperator(FoldOperator):
         if self.values is None or seeded is None:
             super()._execute(tup)
         else:
-            seeded.table.assign(None, self.values.move_full_chunks(seeded.with_element(tup, tup.time)))
+            seeded.table.assign(None, self.values.move_full_chunks(seeded.with_element(tup)))
 
     def _add_once(self, tup: Tuple, pane: Pane, panes: SlidingPanes) -> None:
         runs: Sequence[Any] = self.kept._view()
