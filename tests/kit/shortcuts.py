@@ -43,5 +43,19 @@ def count_encoded_rows(monkeypatch):
     return sizes
 
 
+def count_handed_rows(monkeypatch):
+    """Return a function that counts the rows which sinks have been given in bulk so far."""
+    hand_overs = []
+    make_hand_over = factory.SinkHandOver
+
+    def make_counting(sink):
+        hand_overs.append(make_hand_over(sink))
+        return hand_overs[-1]
+
+    monkeypatch.setattr(factory, "SinkHandOver", make_counting)
+    return lambda: sum(hand_over.rows_given for hand_over in hand_overs)
+
+
 def use_small_blocks(monkeypatch, rows=8):
     monkeypatch.setattr("rainband.worker.bolts.sinks.gathering.PACK_AT_ONCE", rows)
+    monkeypatch.setattr("rainband.worker.bolts.sinks.gathering.BLOCK_ROWS_MIN", rows)

@@ -1,4 +1,4 @@
-"""Generated streams write the same files and dead letters with direct emits and encoded blocks as without them.
+"""Generated streams write the same files and dead letters with direct emits, hand-overs and blocks as without them.
 
 The run with these shortcuts also loses workers, is deployed again, moved and tapped. With RAINBAND_LONG there are 300
 streams instead of 3. `-k "[2]"` runs the one of seed 2.
@@ -11,11 +11,12 @@ from random import Random
 import pytest
 
 from kit.placed import LONG
-from kit.shortcuts import count_emit_calls, count_encoded_rows, use_small_blocks
+from kit.shortcuts import count_emit_calls, count_encoded_rows, count_handed_rows, use_small_blocks
 from rainband import LocalCluster
 from rainband.sinks import FileSink
 from rainband.sources import FileSpout
 from rainband.streams import StreamBuilder
+from rainband.worker.bolts.factory import BoltFactory
 
 PORTIONS, PORTION_ROWS, USERS = 4, 100, 6
 ODD_VALUES = [None, -0.0, float("inf"), 2**64, "é\u2028", b"\xff", [1, {"a": None}], Decimal("1.50"), 1j]
@@ -34,9 +35,12 @@ def number(seen, row):
     return seen + 1, {**row, "seen": seen}
 
 
+def choose_workers(seed):
+    return Random(seed).choice([1, 2])
+
+
 def build(folder, seed):
-    random = Random(seed)
-    builder = StreamBuilder("plain", {"topology.workers": random.choice([1, 2])})
+    builder = StreamBuilder("plain", {"topology.workers": choose_workers(seed)})
     rows = builder.source(FileSpout(str(folder / "rows.jsonl"), follow=True), name="rows").flat_map(
         spread, name="spread"
     )
@@ -68,7 +72,7 @@ def disturb(cluster, running, topology, random):
 
 
 def run(folder, seed, is_plain):
-    """Return the rows of each user, and the dead letters. A recording switches the shortcuts off."""
+    """Return the rows of each user, and the dead letters. A recording switches off direct emits and blocks."""
     folder.mkdir()
     lines, random = list(make_lines(seed)), Random(f"trouble {seed}")
     with LocalCluster(virtual_clock=True, seed=seed, record=is_plain, burst=8) as cluster:
@@ -91,7 +95,10 @@ def run(folder, seed, is_plain):
 def test_the_shortcuts_change_no_result(seed, tmp_path, monkeypatch):
     use_small_blocks(monkeypatch)
     calls, block_sizes = count_emit_calls(monkeypatch), count_encoded_rows(monkeypatch)
-    rows, letters = run(tmp_path / "plain", seed, is_plain=True)
+    with monkeypatch.context() as patch:
+        patch.setattr(BoltFactory, "takes_bare_rows", lambda factory, sink: False)
+        rows, letters = run(tmp_path / "plain", seed, is_plain=True)
+    count_handed = count_handed_rows(monkeypatch)
     plain_calls = calls.total()
     assert len(rows) > PORTIONS * PORTION_ROWS / 2
     assert block_sizes == []
@@ -99,3 +106,4 @@ def test_the_shortcuts_change_no_result(seed, tmp_path, monkeypatch):
     assert run(tmp_path / "short", seed, is_plain=False) == (rows, letters)
     assert calls.total() < plain_calls / 2
     assert block_sizes
+    assert count_handed() > 0 or choose_workers(seed) == 2  # then the sink may be in the other one

@@ -3,7 +3,8 @@
 `emitters` check and route a row. `targets` deliver it, or hold its sender back. `combining` makes one partial result of
 the rows of a key, for the bolts of `rainband.aggregates`; `tally` is its fast path. `outbox` collects and packs tuples
 for another worker, `outbound` makes messages of them, and `inbound` decodes them there. `run_queue` decides which task
-runs next. `direct_emit` is the way from the steps of a stream to their emitter.
+runs next. `direct_emit` is the way from the steps of a stream to their emitter, and `hand_over` that from a bolt to a
+sink in its worker.
 
 Back-pressure is credit. Each receiving task gives each sending worker credit for a number of tuples. The credit is
 absolute, so a lost or repeated message does no harm. A task gives it back when it takes over its inbox: once per batch,

@@ -6,32 +6,34 @@ like any other.
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
 from rainband.topology.native_adder import NativeEmit
 from rainband.worker.flow.outputs import OutputStream
 from rainband.worker.flow.transaction_emitter import TransactionEmitter
 
 
-def make_direct_emit(emitter: TransactionEmitter, plain_emit: object, stream: str) -> DirectEmit | None:
-    """Return None for a stream whose rows need more than their values and their time."""
+def make_direct_emit(emitter: TransactionEmitter, bolt: Any, plain_emit: object, stream: str) -> DirectEmit | None:
+    """Return None for a stream whose rows need more than their values and their time.
+
+    It is also None if the bolt's `emit` is no longer `plain_emit`, as that of an async bolt, which holds rows by call.
+    """
     out = emitter.outputs.get(stream)
-    if out is None or out.direct or out.source.has_remainder:
+    if out is None or out.direct or out.source.has_remainder or bolt.emit is not plain_emit:
         return None
-    return DirectEmit(emitter, plain_emit, out)
+    return DirectEmit(emitter, out)
 
 
 class DirectEmit(NativeEmit):
-    """Stands for `plain_emit` on one stream. That is the bolt's `emit`, as long as no tap has replaced it."""
+    """Stands for the bolt's `emit` on one stream, while no tap watches that."""
 
-    def __init__(self, emitter: TransactionEmitter, plain_emit: object, out: OutputStream) -> None:
+    def __init__(self, emitter: TransactionEmitter, out: OutputStream) -> None:
         self.emitter: Final = emitter
-        self.plain_emit: Final = plain_emit
         self.out: Final = out
 
-    def send(self, row: tuple[object, ...], emit: object) -> bool:
+    def send(self, row: tuple[object, ...]) -> bool:
         emitter, out = self.emitter, self.out
-        if emit is not self.plain_emit or len(row) != out.width:
+        if emitter.is_tapped or len(row) != out.width:
             return False
         if not emitter.active or emitter.check_thread is not None:
             emitter.check_caller()

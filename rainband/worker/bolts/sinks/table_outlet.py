@@ -44,10 +44,10 @@ class SinkOutlet:
             self.target.set_full(True)
 
 
-def find_table_outlet(processor: Processor, bolt: Any) -> SinkOutlet | None:
+def find_table_outlet(processor: Processor) -> SinkOutlet | None:
     """Return the outlet for the current call of a bolt, or None if it must emit rows."""
     emitter = processor.task.emitter
-    if not isinstance(emitter, TransactionEmitter) or emitter.has_own_thread or hasattr(bolt.emit, "untapped"):
+    if not isinstance(emitter, TransactionEmitter) or emitter.has_own_thread or emitter.is_tapped:
         return None
     out = emitter.default
     if out is None or out.single is None or not isinstance(out.single.chooser, Shuffle | Global):
