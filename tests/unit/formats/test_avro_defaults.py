@@ -20,6 +20,7 @@ MOMENT = {"type": "long", "logicalType": "timestamp-millis"}
 DAY = {"type": "int", "logicalType": "date"}
 ID = {"type": "string", "logicalType": "uuid"}
 FEE = {"type": "record", "name": "Fee", "fields": [{"name": "amount", "type": MONEY, "default": "\xff"}]}
+PASS = {"type": "record", "name": "Pass", "fields": [{"name": "id", "type": ID}, {"name": "day", "type": DAY}]}
 OLD = {"type": "record", "name": "Order", "fields": [{"name": "id", "type": "long"}]}
 OLD_BODY = b"\x0e"  # the id 7
 
@@ -37,6 +38,11 @@ def add_field(kind, default):
         (["null", DAY], None, None),
         (ID, str(UUID(int=1)), UUID(int=1)),
         (ID, "", ""),
+        (MOMENT, 2**63 - 1, 2**63 - 1),
+        ([DAY, "null"], 2**31 - 1, 2**31 - 1),
+        ({"type": "array", "items": ID}, [""], [""]),
+        ({"type": "map", "values": ID}, {"a": ""}, {"a": ""}),
+        (PASS, {"id": "", "day": 0}, {"id": "", "day": date(1970, 1, 1)}),
         ("bytes", "\xff", b"\xff"),
         ("double", 1, 1.0),
         ({"type": "fixed", "name": "Two", "size": 2}, "ab", b"ab"),
@@ -49,6 +55,12 @@ def add_field(kind, default):
 def test_a_default_has_the_type_of_its_field(kind, default, expected):
     record = fastavro.schemaless_reader(io.BytesIO(OLD_BODY), OLD, parse_reader_schema(add_field(kind, default)))
     assert repr(record["added"]) == repr(expected)
+
+
+def test_a_written_value_keeps_the_type_that_its_default_cannot_have():
+    new = add_field(MOMENT, 2**63 - 1)
+    record = fastavro.schemaless_reader(io.BytesIO(OLD_BODY + b"\0"), new | {"doc": "other"}, parse_reader_schema(new))
+    assert record["added"] == datetime(1970, 1, 1, tzinfo=UTC)
 
 
 def test_old_and_new_messages_of_a_registry_agree():
