@@ -295,6 +295,7 @@ def test_links_with_a_local_key_refuse_other_keys(made: list[Worker]) -> None:
     with zmq.Context() as context, context.socket(zmq.PUSH) as over_tcp:
         over_tcp.linger = 0
         stranger.network.keys.introduce(over_tcp)
+        over_tcp.curve_serverkey = there.network.keys.public  # or the handshake would end before its key is checked
         over_tcp.connect(f"tcp://{there.address}")
         run_until(made, lambda: bool(there.got) and there.network.refused > 0)
     assert there.got == [(DATA, b"honest")]
