@@ -146,6 +146,16 @@ def test_a_full_partner_drops_its_copies_and_health_says_so(start):
     assert cluster.explain_copies() == (2, [])
 
 
+def test_a_full_partner_keeps_the_copies_of_a_host_that_has_fallen_silent(start):
+    cluster = start()
+    cluster.owner.power_off()
+    cluster.wait(0.1)
+    cluster.partner.disk.full_until = cluster.world.time + 10.0
+    cluster.wait(3.0)
+    assert cluster.part_hosts() == (cluster.owner.name, cluster.partner.name)
+    assert cluster.partner.disk.list_copies() != []
+
+
 LETTERS = [f"letter {number}" for number in range(9)]
 
 
