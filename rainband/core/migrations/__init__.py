@@ -10,6 +10,7 @@ Each takes plain data, and imports nothing of rainband, because the stored forms
 the data is read. Nothing is rewritten at a start, since a standby of the previous release may share the store.
 
 A conversion that needs a feature's own classes lies beside that feature, in a module whose name begins with `earlier_`.
+An operator converts its state right after the restore: see `worker/bolts/stateful/conversion.py`.
 
 What an old release did not record cannot be migrated. Such a field stays optional, like `ComponentPlan.basis`.
 """

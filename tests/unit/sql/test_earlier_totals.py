@@ -25,16 +25,17 @@ def add_to_map(operator, partials):
 
 @pytest.mark.parametrize("config", [{}, {"topology.state.memory.mb": 1}], ids=["in memory", "on disk"])
 @pytest.mark.parametrize("kind", ["BIGINT", "DOUBLE"])
-def test_the_first_batch_moves_all_totals_of_its_bucket_to_records(kind, config, monkeypatch, tmp_path):
+def test_the_restore_moves_all_totals_to_records(kind, config, monkeypatch, tmp_path):
     monkeypatch.chdir(tmp_path)
     with drive_topology(Query(SCRIPT.format(kind)).topology(), config=config) as job:
         with monkeypatch.context() as patch:
             patch.setattr(totals.TotalsOperator, "_add", add_to_map)
             job.send("t", *[{"k": key, "n": key} for key in range(24)])
         job.deploy(Query(SCRIPT.format(kind)).topology())
+        job.savepoint("converted")
+        monkeypatch.delattr(totals, "move_totals_to_records")
         job.send("t", *[{"k": key, "n": 1000} for key in range(12)])
         job.kill_worker()
-        monkeypatch.delattr(totals, "move_totals_to_records")
         job.send("t", *[{"k": key, "n": 1000} for key in range(12, 24)])
         assert {row["k"]: row["n"] for row in job.written()} == {key: key + 1000 for key in range(24)}
         job.savepoint("saved")

@@ -14,6 +14,7 @@ from rainband import Refused, drive_topology, read_state, run_topology
 from rainband.sql import Query
 from rainband.sql.planning.aggregation import ordering
 from rainband.sql.running.operators import earlier_state
+from rainband.windows.rolling import Rolling
 
 pytestmark = pytest.mark.slow
 SPENT = {HOUR: {"spent": ("amount", "sum")}}
@@ -92,34 +93,30 @@ def test_the_state_of_the_previous_release_is_converted(features, monkeypatch, t
 BY_CARD = "PARTITION BY card ORDER BY paid"
 
 
-@pytest.mark.parametrize("more", ["", f", lag(amount) OVER ({BY_CARD}) AS previous"], ids=["alone", "with lag"])
+CARDS = [f"card {number}" for number in range(12)]
+BY_EACH_CARD = [{**pay(number, number), "card": CARDS[number % 12]} for number in range(48)]
+WITH_OR_WITHOUT_LAG = pytest.mark.parametrize(
+    "more", ["", f", lag(amount) OVER ({BY_CARD}) AS previous"], ids=["alone", "with lag"]
+)
+
+
+@WITH_OR_WITHOUT_LAG
 @pytest.mark.parametrize("is_old", [False, True])
-def test_a_conversion_reaches_silent_keys_and_then_ends(more, is_old, monkeypatch):
+def test_only_the_first_restore_converts_and_it_needs_no_row(more, is_old, monkeypatch):
     monkeypatch.setattr(earlier_state, "CONVERTED_ROWS", 1)
     monkeypatch.setattr("rainband.sql.running.keep.PAGE_BYTES", 200)
-    cards = [f"card {number}" for number in range(12)]
-    busy = [{**pay(number, number), "card": cards[number % 12]} for number in range(24)]
-    quiet = [{**pay(number, number), "card": cards[0]} for number in range(24, 54)]
-    again = [{**pay(number, number), "card": cards[number % 12]} for number in range(54, 66)]
-    settings = "SET buckets = 1;"
-    with monkeypatch.context() as patch:
+    with drive_topology(plan_as_before(SPENT, monkeypatch, more) if is_old else sql_job(SPENT, more)) as job:
+        send(job, BY_EACH_CARD[:24])
         if is_old:
-            patch.setattr(ordering, "find_span", lambda call, rows: None)
-        first = sql_job(SPENT, more, settings)
-    with drive_topology(first) as job:
-        send(job, busy)
-        job.deploy(sql_job(SPENT, more, settings))
-        for payment in quiet:
-            send(job, [payment])
-            if payment is quiet[3]:
-                job.kill_worker()
-        monkeypatch.delattr(earlier_state.FrameConversion, "_add_rows")
-        send(job, again[:6])
+            job.deploy(sql_job(SPENT, more), config={"topology.parallelism": 2})
+        monkeypatch.delattr(Rolling, "has_key")  # which only a conversion calls
+        job.deploy(sql_job(SPENT, more))
+        send(job, BY_EACH_CARD[24:36])
         job.kill_worker()
-        send(job, again[6:])
+        send(job, BY_EACH_CARD[36:])
         job.finish("payments")
-        assert len(job.written()) == 66
-        check_features(job.written(), busy + quiet + again, SPENT)
+        assert len(job.written()) == 48
+        check_features(job.written(), BY_EACH_CARD, SPENT)
 
 
 @pytest.mark.parametrize(

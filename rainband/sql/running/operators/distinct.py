@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import cached_property
-from typing import Any
+from typing import Any, override
 
 import numpy as np
 import pyarrow as pa
@@ -16,6 +16,7 @@ import pyarrow as pa
 from rainband.sql.plan import HASH, OWNER, SUMMARY, WEIGHT, DistinctValues, side_name
 from rainband.sql.running.hashing import are_lone, distinct_hashes, hashes_of, stable_order
 from rainband.sql.running.keep import Keep, SummaryOperator
+from rainband.sql.running.operators.earlier_state import list_bucket_keys, read_earlier_rows, take_earlier_rows
 from rainband.sql.running.operators.store import Store
 from rainband.sql.running.tables import Arrow, combined, filtered, with_column
 
@@ -59,10 +60,27 @@ class DistinctOperator(SummaryOperator):
     def seen(self) -> Store:
         return self.store("values", self.distinct.columns)
 
+    @override
+    def _list_keys_to_convert(self) -> list[object]:
+        return list_bucket_keys(self.bolt.buckets)
+
+    @override
+    def _convert_restored(self) -> bool:
+        """Move values out of the summary, where releases before 0.15.0 have kept them."""
+        uses_summary = not self.distinct.partials
+        rows = read_earlier_rows(self) if uses_summary else take_earlier_rows(self)
+        if rows is None:
+            return False
+        rows = self.summaries.net(filtered(rows, self._have_values(rows)))
+        self.seen.add(self._narrow(rows))
+        if uses_summary:
+            self.summaries.add(with_column(rows, WEIGHT, -rows[WEIGHT].to_numpy()))
+        return True
+
     def revise(self, *sides: Arrow) -> Arrow:
         (rows,) = sides
         changes = [self.summaries.no_rows]
-        has_value = np.logical_or.reduce([_is_valid(rows[name]) for name in self.distinct.stored_in])
+        has_value = self._have_values(rows)
         if not has_value.all():
             changes.append(self._aggregate_others(filtered(rows, ~has_value)))
         if has_value.any() and len(values := self._select_unseen(self._narrow(rows))):
@@ -75,16 +93,17 @@ class DistinctOperator(SummaryOperator):
         places = np.repeat(np.arange(len(rows)), rows[WEIGHT].to_numpy())
         super().give_up_rows(rows.take(places), [reasons[place] for place in places])
 
+    def _have_values(self, rows: Arrow) -> Any:
+        return np.logical_or.reduce([_is_valid(rows[name]) for name in self.distinct.stored_in])
+
     def _aggregate_others(self, rows: Arrow) -> Arrow:
-        """The next step adds up what it is given, so a summary that an earlier release has left here still counts."""
+        """Return the changes of the other aggregates. The next step adds them up."""
         if self.distinct.partials:
             return self.run(self.distinct.partials, {side_name(0): rows})
         return super().revise(rows)
 
     def _select_unseen(self, values: Arrow) -> Arrow:
-        hashes = distinct_hashes(values)
-        # Releases before 0.15.0 have kept the values in the summary, where they stay.
-        known = combined([self.seen.get(hashes), self._narrow(self.summaries.get(hashes))])
+        known = self.seen.get(distinct_hashes(values))
         is_lone = are_lone(values, known)
         if is_lone.all():
             return values

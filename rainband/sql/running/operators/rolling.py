@@ -5,15 +5,17 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from decimal import Decimal
 from functools import cached_property
-from math import inf
-from typing import Any
+from typing import Any, override
 
+import numpy as np
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from rainband import Scope, State
 from rainband.sql.database import Function, empty
 from rainband.sql.plan import (
     HASH,
+    IS_TOTAL,
     MICROS,
     SECOND,
     TIME,
@@ -25,7 +27,7 @@ from rainband.sql.plan import (
     side_name,
 )
 from rainband.sql.running.keep import Keep, KeepOperator, SummaryOperator
-from rainband.sql.running.operators.earlier_state import FrameConversion, SharedFrameConversion
+from rainband.sql.running.operators.earlier_state import list_bucket_keys, read_earlier_rows, take_earlier_rows
 from rainband.sql.running.tables import Arrow, with_column
 from rainband.windows.features import choose_ttl, list_operands
 from rainband.windows.rolling import Rolling, Row
@@ -60,13 +62,10 @@ def make_column(values: list[Any], kind: Any) -> Any:
 
 
 class RollingOperator(KeepOperator):
-    conversion_type = FrameConversion
-
     def __init__(self, bolt: KeepRolling) -> None:
         super().__init__(bolt)
         assert self.revision.frames is not None
         self.frames: Frames = self.revision.frames
-        self.newest = -inf  # the latest time of a row in this call, in microseconds
 
     def layout(self) -> dict[str, str]:
         """Its calls may change, so a deploy compares its `Basis` instead. The step above it has the same columns."""
@@ -80,7 +79,29 @@ class RollingOperator(KeepOperator):
         super().open(scope)
         heads, overflow = scope._record_editor("_heads"), scope._record_editor("_overflow")
         self.rolling = Rolling(list(self.frames.features.values()), heads, overflow, lower, higher)
-        self.conversion = self.conversion_type(self, self)
+
+    @override
+    def _list_keys_to_convert(self) -> list[object]:
+        return list_bucket_keys(self.bolt.buckets)
+
+    @override
+    def _convert_restored(self) -> bool:
+        """Give each key without a head its rows from the store "summary", where releases up to 0.18.0 kept them."""
+        earlier = self.fetch_earlier_rows()
+        if earlier is None:
+            return False
+        rows = self.summaries.net(earlier)
+        rows = rows.filter(pc.invert(rows[IS_TOTAL]))
+        if len(rows):
+            rows = self.prepare_rows(rows.take(np.repeat(np.arange(len(rows)), rows[WEIGHT].to_numpy())))
+            for key, key_rows in self.group_by_key(rows):
+                if not self.rolling.has_key(key):
+                    self.rolling.add_batch(key, key_rows, [[] for _ in self.frames.features])
+            self.age_records_from(rows)
+        return True
+
+    def fetch_earlier_rows(self) -> Arrow | None:
+        return take_earlier_rows(self)
 
     @cached_property
     def schema(self) -> Any:
@@ -90,27 +111,23 @@ class RollingOperator(KeepOperator):
         (rows,) = sides
         if not len(rows):
             return rows
-        self.newest = -inf
-        self.conversion.convert(rows)
         rows = self.prepare_batch(rows)
-        results = self.add_features(rows) if len(rows) else rows
-        if self.newest > -inf:
-            self.scope.time = self.newest / SECOND  # from which the records of this call age
-        return results
+        return self.add_features(rows) if len(rows) else rows
 
     def prepare_batch(self, rows: Arrow) -> Arrow:
         """Return the rows of a batch with all columns but the features, sorted by key and time."""
         return self.prepare_rows(rows)
 
-    def note_times(self, rows: Arrow) -> None:
-        self.newest = max(self.newest, int(rows[MICROS].to_numpy().max()))
+    def age_records_from(self, rows: Arrow) -> None:
+        """Date the records of this call by the newest of these prepared rows. `select` would undo that."""
+        self.scope.time = int(rows[MICROS].to_numpy().max()) / SECOND
 
     def add_features(self, rows: Arrow) -> Arrow:
         """Return the results for prepared `rows`."""
-        self.note_times(rows)
         columns: list[list[Any]] = [[] for _ in self.frames.features]
         for key, own in self.group_by_key(rows):
             self.rolling.add_batch(key, own, columns)
+        self.age_records_from(rows)
         for name, values in zip(self.frames.features, columns, strict=True):
             rows = rows.append_column(name, make_column(values, self.schema.field(name).type))
         return with_column(rows, TIME, rows[MICROS]).select([*self.frames.columns, TIME]).sort_by(TIME)
@@ -138,13 +155,14 @@ class RollingOperator(KeepOperator):
 class RollingAndTailOperator(RollingOperator, SummaryOperator):
     """Computes the other calls from their tail, and then adds the frames."""
 
-    conversion_type = SharedFrameConversion
-
     def layout(self) -> dict[str, str]:
         return SummaryOperator.layout(self)
 
     def keys_and_windows(self, rows: Mapping[str, int], timers: int) -> tuple[int, int]:
         return SummaryOperator.keys_and_windows(self, rows, timers)
+
+    def fetch_earlier_rows(self) -> Arrow | None:
+        return read_earlier_rows(self)
 
     def prepare_batch(self, rows: Arrow) -> Arrow:
         rows = SummaryOperator.revise(self, rows)

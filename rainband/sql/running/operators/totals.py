@@ -6,7 +6,6 @@ import json
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from decimal import Decimal
-from functools import cached_property
 from itertools import islice
 from typing import Any, override
 
@@ -17,7 +16,7 @@ from rainband import MapState, State, Tuple
 from rainband.sql.decimals import EXACT
 from rainband.sql.plan import DUE, GROUP, LAST
 from rainband.sql.running.operators.append_only import StageBolt, StageOperator
-from rainband.sql.running.operators.earlier_state import move_totals_to_records
+from rainband.sql.running.operators.earlier_state import list_bucket_keys, move_totals_to_records
 from rainband.sql.running.operators.group_keys import has_float_key, spellings, unsigned
 from rainband.sql.running.tables import SLICED_ROWS, UNFIT, Arrow, combined, with_column
 
@@ -56,10 +55,14 @@ class TotalsOperator(StageOperator):
         self.columns = [*self.holding.sides[0].columns, LAST]
         self.names = sorted(self.holding.merges)
 
-    @cached_property
-    def has_restored_maps(self) -> bool:
-        """It is first asked in a call, because the state is restored after `open`."""
-        return self.scope._count_rows("totals") > 0
+    @override
+    def _list_keys_to_convert(self) -> list[object]:
+        return list_bucket_keys(self.bolt.buckets) if self.scope._count_rows("totals") else []
+
+    @override
+    def _convert_restored(self) -> bool:
+        move_totals_to_records(self.bolt, self.scope)
+        return False
 
     def receive_batch(self, tups: list[Tuple]) -> None:
         """All buckets at once, so that the next step needs only one call of DuckDB for them."""
@@ -71,8 +74,6 @@ class TotalsOperator(StageOperator):
             self._receive_small(tups)
 
     def receive(self, tup: Tuple) -> None:
-        if self.has_restored_maps:
-            move_totals_to_records(self.bolt, self.scope)
         table = tup.values[-1].select(self.columns)
         self.bolt.context.count_rows(executed=len(table) - 1)
         if self.has_float_key:
@@ -90,8 +91,6 @@ class TotalsOperator(StageOperator):
         totals, versions = [], []
         for tup, piece in zip(tups, pieces, strict=True):
             self.scope.select(tup)
-            if self.has_restored_maps:
-                move_totals_to_records(self.bolt, self.scope)
             totals += self._add(islice(partials, len(piece)))
             versions += [self.bolt.version] * len(piece)
         table = with_column(self._with_totals(table, totals), DUE, pa.array(versions, pa.int64()))

@@ -10,7 +10,7 @@ from kit.queries import append, bag, cluster_to_kill_in, table, topology_of
 from rainband.sql.planning.aggregation import updating_groups as aggregates
 from rainband.sql.running import keep
 from rainband.sql.running.execution.statements import Statement
-from rainband.sql.running.operators import distinct
+from rainband.sql.running.operators import distinct, earlier_state
 from rainband.sql.running.operators.store import Store
 
 BANDS = """SELECT k, count(*), count(DISTINCT id % 17), count(DISTINCT id % 17) FILTER (v = 1), sum(DISTINCT v),
@@ -117,7 +117,8 @@ def test_a_row_that_changes_no_result_is_not_passed_on(tmp_path, cluster, others
     assert busy == ["a", "result-aggregate", "result-aggregate-input"]
 
 
-def test_values_in_the_summary_still_count_and_there_is_no_way_back(tmp_path, cluster, monkeypatch):
+@pytest.mark.parametrize("query", [BANDS, COUNTS], ids=["with a summary", "with partials"])
+def test_the_restore_moves_values_out_of_the_summary(query, tmp_path, cluster, monkeypatch):
     def group_as_before(rows, keys, values, plain):
         nulls = {
             name: aggregates.cast(aggregates.exp.null(), rows.type_of(value))
@@ -126,13 +127,15 @@ def test_values_in_the_summary_still_count_and_there_is_no_way_back(tmp_path, cl
         parts = [rows.keep(keys, nulls | part) for part in [plain, *[{name: values[name]} for name in values]]]
         return aggregates.Totals(aggregates.union(parts), [*keys, *values])
 
+    monkeypatch.setattr(earlier_state, "CONVERTED_ROWS", 1)
+    monkeypatch.setattr(keep, "PAGE_BYTES", 400)
     tables = Tables(tmp_path, Random(3))
     with monkeypatch.context() as patch:  # as releases before 0.15.0 have stored them
         patch.setattr(aggregates, "_group_by_values", group_as_before)
-        earlier = topology_of(tables.script + BANDS)
-    check_batches(cluster, cluster.submit(earlier), tables, BANDS, sizes=[40])
-    today = topology_of(tables.script + BANDS, parallelism=2)
-    check_batches(cluster, cluster.submit(today, replace=True), tables, BANDS)
+        earlier = topology_of(tables.script + query)
+    check_batches(cluster, cluster.submit(earlier), tables, query, sizes=[40, 40])
+    today = topology_of(tables.script + query, parallelism=2)
+    check_batches(cluster, cluster.submit(today, replace=True), tables, query)
 
 
 @pytest.mark.parametrize("source", ["a", "(SELECT id, v, unnest([k, '9' || k, '8' || k]) AS k FROM a)"])
