@@ -33,12 +33,12 @@ def upgrade_plan(plan: dict[str, Any]) -> dict[str, Any]:
 def find_listed_ranges[T](layout: Mapping[str, str], ranges: Mapping[str, T]) -> dict[str, T]:
     """Return the ranges of a query's step from 0.18.0, which only lists its calls. None may be gone from `ranges`."""
     rest = f"{layout.get('step', '')}, "
-    found = {}
+    listed = {}
     for call in sorted(ranges):
         if rest.startswith(f"{call}, "):
             rest = rest.removeprefix(f"{call}, ")
-            found[call] = ranges[call]
-    return {} if rest else found
+            listed[call] = ranges[call]
+    return {} if rest else listed
 
 
 def _guess_confirms(component: dict[str, Any], config: dict[str, Any]) -> str:

@@ -36,9 +36,9 @@ _IS_ATTACHED: dict[str, Callable[[Any], bool]] = {
 
 def attach(component: Any, name: str, value: object) -> None:
     """Set one of these attributes of a component or a class, without replacing or hiding one of the user's."""
-    found = [_read_all(owner)[name] for owner in _list_owners(component) if name in _read_all(owner)]
+    existing = [_read_all(owner)[name] for owner in _list_owners(component) if name in _read_all(owner)]
     is_override = name == "_element_of" and isinstance(component, RowAbility)
-    if not is_override and not all(map(_IS_ATTACHED[name], found)):
+    if not is_override and not all(map(_IS_ATTACHED[name], existing)):
         name = _name_spare(name)
     if isinstance(component, type):
         setattr(component, name, value)

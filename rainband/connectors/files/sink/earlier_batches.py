@@ -20,7 +20,10 @@ def name_former_folder(field: str, text: str) -> str:
 
 
 class EarlierBatches:
-    """Only the first batches of a writer can have been begun, so it stops listing the folder once one has not."""
+    """Finds the files that an earlier release has begun for a batch.
+
+    Only the first batches of a writer can have been begun, so it stops listing the folder once one has not.
+    """
 
     def __init__(self) -> None:
         self.uniting_writer = ""  # whose later batches cannot be split by their fields
