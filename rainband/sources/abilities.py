@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any
 
 from rainband.formats.fields import Decoded
+from rainband.topology.traits.divisions import QUEUE
 
 if TYPE_CHECKING:
     from rainband.sources.contract import Block, SourceContext
@@ -35,6 +36,30 @@ class ReaderAbility:
     def _take_complete_time(self) -> float | None:
         """Return an event time before which it has read all rows, if it has learned a new one without a row."""
         return None
+
+
+class QueueAbility:
+    """A built-in `LeasedQueue`. Its source asks it when the topology is built, and between two reads."""
+
+    def _choose_division(self) -> str:
+        """Say whether `topology.parallelism` may give its spout more tasks."""
+        return QUEUE
+
+    def _describe_start(self) -> str:
+        """Return the `start` of its source's traits."""
+        return ""
+
+    def _serves_only_others(self) -> bool:
+        """Whether the server gives all messages to other tasks."""
+        return False
+
+    def _is_stale(self, receipt: Any) -> bool:
+        """Whether the connection has ended that this receipt belongs to. Called on any thread."""
+        return False
+
+    def _take_notice(self) -> str:
+        """Return something that the user should know, or ""."""
+        return ""
 
 
 class SentAbility:

@@ -13,7 +13,8 @@ from weakref import WeakValueDictionary
 
 from rainband import EventTime, TopologyContext, Tuple, UsageError, Wakeup
 from rainband.formats import Decoder, Fields
-from rainband.sources.contract import Block, Reader, Source, SourceContext
+from rainband.sources.built_in import BuiltInSource
+from rainband.sources.contract import Block, Reader, SourceContext
 from rainband.sources.iterables import AsTheyAre
 from rainband.sources.spout import Model, SourceSpout
 from rainband.topology.traits.divisions import ONE_PARTITION
@@ -174,7 +175,7 @@ class Room:
         """A notebook shows nothing for `put`."""
 
 
-class Pushed(Source):
+class Pushed(BuiltInSource):
     ends = True
     delivery_guarantee = "each row counts exactly once, unless the program crashes before the next checkpoint"
     _division = ONE_PARTITION

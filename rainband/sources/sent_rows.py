@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from functools import partial
-from typing import Any
+from typing import Any, override
 
 from rainband import TopologyContext
 from rainband.formats import Decoder
@@ -13,7 +13,8 @@ from rainband.formats.json.items import splitter_of
 from rainband.formats.models.runs import convert_instance, is_instance
 from rainband.models import with_remainder
 from rainband.sources.abilities import SentAbility
-from rainband.sources.contract import Block, Damaged, Reader, Source, SourceContext
+from rainband.sources.built_in import BuiltInSource
+from rainband.sources.contract import Block, Damaged, Reader, SourceContext
 from rainband.sources.deletions import Deletions, Tombstone
 from rainband.sources.items import make_item_block
 from rainband.sources.iterables import AsTheyAre
@@ -26,7 +27,7 @@ from rainband.topology.traits.source_traits import SourceTraits
 NO_TASK: Any = None
 
 
-class SentSource(Source, Reader):
+class SentSource(BuiltInSource, Reader):
     """A source with one partition, and its reader. The `spout` decodes its records, except in SQL."""
 
     _division = ONE_PARTITION
@@ -35,6 +36,7 @@ class SentSource(Source, Reader):
         self.log = log
         self.spout = spout
 
+    @override
     def _describe_source(self) -> SourceTraits:
         # Without a backlog, bad rows are dead-lettered, and do not wait for a deploy.
         return SourceTraits(keeps_backlog=False, division=self._division)
@@ -69,6 +71,7 @@ class SentSource(Source, Reader):
         decode = partial(self.decode_again, state=timestamp)
         return make_item_block(splitter, whole, splitter.split([record]), lambda items, _: list(map(decode, items)))
 
+    @override
     def _split_letter(self, raw: Any) -> list[Any]:
         return self.spout.sending._split_sent_letter(self.spout.sent_context, raw) if self.spout else [raw]
 

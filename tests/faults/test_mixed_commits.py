@@ -27,19 +27,18 @@ from pathlib import Path
 
 from rainband import Bolt, RetryLater, State, StatefulBolt, TopologyBuilder
 from rainband.sinks import FileSink
-from rainband.sources import Reader, Source, SourceSpout
+from rainband.sources import Reader, SourceSpout
+
+try:
+    from rainband.sources.built_in import BuiltInSource as Source
+except ImportError:  # 0.19.0 asks every source for its traits
+    from rainband.sources import Source
 
 class Topic(Source):
     """Like Kafka with start="committed". It has a row for each byte of the file `rows`."""
 
     def __init__(self, folder):
         self.folder = Path(folder)
-
-    def _describe_start(self):  # up to 0.13.0
-        return "committed"
-
-    def _confirms_rows(self):  # likewise
-        return True
 
     def _describe_source(self):
         return replace(super()._describe_source(), start="committed", confirms_rows=True)

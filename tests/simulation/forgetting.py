@@ -22,7 +22,8 @@ from math import inf
 from rainband import Bolt, FailTuple, TopologyBuilder, Wakeup
 from rainband.runtime.checkpoints.files import LETTERS
 from rainband.runtime.checkpoints.parts import part_records
-from rainband.sources import Reader, Source, SourceSpout
+from rainband.sources import Reader, SourceSpout
+from rainband.sources.built_in import BuiltInSource
 from rainband.topology.traits.source_traits import SourceTraits
 from rainband.worker.letters.kept import decode_letter
 from simulation import stateful
@@ -66,7 +67,7 @@ class Broker:
         return row % 31 == 17 and row + PARTITIONS in self.rows
 
 
-class Topic(Source):
+class Topic(BuiltInSource):
     def __init__(self, replays, ends):
         self.replays = replays
         self.ends = ends

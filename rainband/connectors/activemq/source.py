@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from typing import override
 
 from rainband import EventTime, UsageError
 from rainband.connectors.activemq.session import PREFETCH_MAX, Receipt, Session, SubscriptionLimit
 from rainband.connectors.addresses import STOMP, Address, checked_count
 from rainband.core.durations import Seconds, in_seconds
 from rainband.formats import Format
+from rainband.sources.abilities import QueueAbility
 from rainband.sources.contract import SourceContext
 from rainband.sources.leased.consumer import serializes_groups
 from rainband.sources.leased.queue import LeasedQueue, Message
@@ -67,7 +69,7 @@ class StompSpout(LeasedSpout[Model]):
         )
 
 
-class StompQueue(LeasedQueue):
+class StompQueue(LeasedQueue, QueueAbility):
     """A receipt is stale once its session has ended."""
 
     batch_max = 1000
@@ -115,9 +117,11 @@ class StompQueue(LeasedQueue):
         if session is not None:
             session.close()
 
+    @override
     def _is_stale(self, receipt: Receipt) -> bool:
         return bool(receipt.session.stomp.problem)
 
+    @override
     def _take_notice(self) -> str:
         return self.notices.popleft() if self.notices else ""
 

@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
 from math import inf
-from typing import Any
+from typing import Any, override
 
 from rainband import EventTime, UsageError, Wakeup
 from rainband.connectors.addresses import checked_count
@@ -57,6 +57,7 @@ class FeedSource(MessageSource):
     sleeps = False  # the spout has asked for a wake-up, which it never does under a virtual clock
     _division = ONE_PARTITION
 
+    @override
     def _describe_source(self) -> SourceTraits:
         # A feed that cannot replay forgets each row as it sends it, so no ack can wait for anything.
         forgets = not self.replays

@@ -6,12 +6,13 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 from math import floor, inf
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, override
 
 from rainband import EventTime, UsageError
 from rainband.connectors.generated.fake_values import PlausibleField
 from rainband.formats.fields import Fields
-from rainband.sources.contract import Block, Reader, Source
+from rainband.sources.built_in import BuiltInSource
+from rainband.sources.contract import Block, Reader
 from rainband.sources.spout import Model, SourceSpout
 from rainband.topology.traits.divisions import ONE_PARTITION
 from rainband.topology.traits.source_traits import SourceTraits
@@ -141,7 +142,7 @@ class Schedule(NamedTuple):
         return self.first + floor((wall_s - self.shift_s - self.first_s) * self.rate) + 1
 
 
-class GeneratedSource(Source):
+class GeneratedSource(BuiltInSource):
     """Has one partition, so the rows and their order do not depend on the number of tasks."""
 
     _division = ONE_PARTITION
@@ -155,6 +156,7 @@ class GeneratedSource(Source):
     def reads_from(self) -> dict[str, str]:
         return {"system": "generated rows"}
 
+    @override
     def _describe_source(self) -> SourceTraits:
         """All bounded runs end at the same row."""
         return replace(super()._describe_source(), resumes_bounded_runs=self.ends)

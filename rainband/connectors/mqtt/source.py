@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import timedelta
 from operator import attrgetter
-from typing import Any, ClassVar
+from typing import Any, ClassVar, override
 
 from rainband import EventTime, UsageError, Wakeup
 from rainband.connectors.addresses import MQTT, Address, checked_count, checked_names
@@ -87,6 +87,7 @@ class MqttSource(MessageSource):
     delivery_guarantee = "each message of QoS 1 or 2 counts at least once, as long as the broker keeps the session"
     _division = ONE_PARTITION
 
+    @override
     def _describe_source(self) -> SourceTraits:
         # Brokers drop messages of QoS 0, and others beyond a short queue.
         return replace(super()._describe_source(), keeps_backlog=False, needs_prompt_acks=True, has_broker=True)

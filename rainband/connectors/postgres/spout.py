@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Sequence
 from contextlib import closing, suppress
 from copy import deepcopy
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any, ClassVar, NoReturn, Self
+from typing import TYPE_CHECKING, Any, ClassVar, NoReturn, Self, override
 
 from rainband import EventTime, TopologyContext, UsageError
 from rainband.connectors.addresses import POSTGRES, Address, checked_names
@@ -125,6 +125,7 @@ class ChangeSource(CaptureSource):
         "timestamp": lambda change: change.transaction.time,
     }
 
+    @override
     def _describe_source(self) -> SourceTraits:
         return replace(super()._describe_source(), confirms_rows=True, forgets_committed=True)  # the slot advances
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from importlib import import_module
-from typing import Any, ClassVar, NamedTuple
+from typing import Any, ClassVar, NamedTuple, override
 
 from rainband import EventTime, UsageError, Wakeup
 from rainband.connectors.addresses import RABBITMQ, Address, checked_count
@@ -89,6 +89,7 @@ class RabbitSource(MessageSource):
         self.queue = queue
         self.prefetch = prefetch
 
+    @override
     def _describe_source(self) -> SourceTraits:
         return replace(super()._describe_source(), has_broker=True, redelivers=True)
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import datetime
-from typing import Any, ClassVar
+from typing import Any, ClassVar, override
 
 from rainband import EventTime, UsageError, Wakeup
 from rainband.connectors.addresses import REDIS, Address, checked_names
@@ -93,6 +93,7 @@ class RedisSource(MessageSource):
     blocking = True
     _takes_each = False  # its records and dead letters are lists of fields
 
+    @override
     def _describe_source(self) -> SourceTraits:
         start = self.begin
         if self.begin.endswith(f"-{2**64 - 1}"):  # the last id before a time
@@ -100,6 +101,7 @@ class RedisSource(MessageSource):
         division = DIVIDES if len(self.streams) > 1 else ONE_PARTITION
         return replace(super()._describe_source(), start=start, has_broker=True, division=division)
 
+    @override
     def _topic_of(self, partition: str) -> str:
         return partition
 

@@ -8,7 +8,6 @@ from typing import Any, NamedTuple
 
 from rainband.core.durations import Seconds
 from rainband.sources.contract import SourceContext
-from rainband.topology.traits.divisions import QUEUE
 
 NO_METADATA: Mapping[str, object] = MappingProxyType({})
 
@@ -54,18 +53,6 @@ class LeasedQueue:
 
     context: SourceContext
     """The context that was passed to `start`."""
-
-    def _choose_division(self) -> str:
-        """Say whether `topology.parallelism` may give its spout more tasks."""
-        return QUEUE
-
-    def _describe_start(self) -> str:
-        """Return the `start` of its source's traits."""
-        return ""
-
-    def _has_empty_share(self) -> bool:
-        """Whether the server gives all messages to other tasks."""
-        return False
 
     def reads_from(self) -> Mapping[str, str | Sequence[str]]:
         """Identify the queue, as `Source.reads_from` does."""
@@ -115,11 +102,3 @@ class LeasedQueue:
 
     def close(self) -> None:
         """Release connections. This is called again once the last `receive` has returned."""
-
-    def _is_stale(self, receipt: Any) -> bool:
-        """Whether the connection has ended that this receipt belongs to. Called on any thread."""
-        return False
-
-    def _take_notice(self) -> str:
-        """Return something that the user should know, or ""."""
-        return ""

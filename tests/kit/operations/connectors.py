@@ -6,12 +6,13 @@ from dataclasses import replace
 from kit.operations.systems import FIELDS, append_lines, read_lines
 from kit.paces.world import PARTITIONS
 from rainband import ReliableSpout, Sink
-from rainband.sources import Reader, Source, SourceSpout
+from rainband.sources import Reader, SourceSpout
+from rainband.sources.built_in import BuiltInSource
 
 NEVER_IDLE_S = 1e6  # or the watermark would follow the clock, and results would depend on how long an operation takes
 
 
-class Topic(Source):
+class Topic(BuiltInSource):
     """Replayable partitions, as in Kafka. They end once their folder has the file `end`."""
 
     ends = True

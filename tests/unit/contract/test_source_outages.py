@@ -9,7 +9,8 @@ from math import inf
 import pytest
 
 from rainband import InvalidTopology, LocalCluster, ReliableSpout, Spout, Tumbling
-from rainband.sources import IterableSpout, Reader, Source, SourceSpout
+from rainband.sources import IterableSpout, Reader, SourceSpout
+from rainband.sources.built_in import BuiltInSource
 from rainband.streams import StreamBuilder
 from rainband.topology.traits.source_traits import SourceTraits
 from rainband.worker.watermarks.progress import LEAD_ROWS_MAX
@@ -19,7 +20,7 @@ IDLE_S = 4
 DOWN_AT = 6
 
 
-class Meter(Source):
+class Meter(BuiltInSource):
     """Each partition has one row a second. Those in `failing` are away until `back_at`, and empty for 2 s more."""
 
     def __init__(self, how="", back_at=inf, failing=("0", "1")):

@@ -9,7 +9,8 @@ import pytest
 from rainband import Bolt, FailTuple, LocalCluster, ManualBolt, Sink, Spout, TopologyBuilder
 from rainband.records.checkpoints import Checkpoint
 from rainband.records.requests import Kill
-from rainband.sources import Reader, Source, SourceSpout, partitions
+from rainband.sources import Reader, SourceSpout, partitions
+from rainband.sources.built_in import BuiltInSource
 from rainband.topology.traits.source_traits import SourceTraits
 from rainband.worker.spouts import late_acks
 from rainband.worker.trees import finished_rows
@@ -19,7 +20,7 @@ ACK = "topology.spout.ack"
 WORLD = SimpleNamespace()
 
 
-class Topic(Source):
+class Topic(BuiltInSource):
     """Like Kafka with start="committed"."""
 
     def _describe_source(self):

@@ -7,7 +7,8 @@ import pytest
 from kit import queries
 from kit.reading import keeping, kept, read
 from rainband import LocalCluster, State, Tumbling, WindowedBolt
-from rainband.sources import Block, IterableSpout, Reader, Source, SourceSpout
+from rainband.sources import Block, IterableSpout, Reader, SourceSpout
+from rainband.sources.built_in import BuiltInSource
 from rainband.sources.decoding_trial import BAD_RECORDS_MAX, LOOKED_AT_MAX, PASSED, BadRun, Probation
 from rainband.topology.traits.source_traits import SourceTraits
 
@@ -15,7 +16,7 @@ SERVER = SimpleNamespace()
 DELETION = {"n": -1, "cents": 0, "amount": 0}
 
 
-class Log(Source):
+class Log(BuiltInSource):
     """Like Kafka, it dates each record itself, also a bad one."""
 
     def partitions(self):

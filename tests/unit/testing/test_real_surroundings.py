@@ -7,6 +7,7 @@ import pytest
 
 from rainband import Bolt, NotReached, TopologyBuilder, complete_topology, drive_topology, run_bolt
 from rainband.sources import FileSpout, IterableSpout, Reader, Source, SourceSpout
+from rainband.sources.built_in import BuiltInSource
 from rainband.testing.servers import ServerWait
 from rainband.topology.traits.source_traits import SourceTraits
 
@@ -37,7 +38,7 @@ class SlowSource(Source, Reader):
         return [[7]]
 
 
-class Broker(SlowSource):
+class Broker(SlowSource, BuiltInSource):
     def _describe_source(self):
         return SourceTraits(has_broker=True)
 

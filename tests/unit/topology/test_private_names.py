@@ -9,6 +9,7 @@ import pytest
 import rainband
 from rainband import Bolt, LocalCluster, ReliableSpout, Sink, State, StatefulBolt, TopologyBuilder, drive_topology
 from rainband.drpc import serve
+from rainband.sources import LeasedQueue, LeasedSpout, Message, Reader, Source, SourceSpout
 from rainband.state.disk.sizes import memory_of
 from rainband.streams import StreamBuilder
 from rainband.tables import EnrichBolt
@@ -153,6 +154,54 @@ def test_a_stream_replaces_no_attribute_of_the_users_spout_or_sink():
     with LocalCluster(virtual_clock=True) as cluster:
         cluster.submit(builder.create_topology()).wait_drained(60)
     assert WRITTEN == [(2, "hooks", "options")]
+
+
+class Letters(Source):
+    ends = True
+
+    def open(self, partition, position):
+        return self.make(LetterReader)
+
+
+class LetterReader(Reader):
+    def read(self, limit):
+        self.position, self.ended = 1, True
+        return [{"letter": "a"}]
+
+
+class LetterQueue(LeasedQueue):
+    is_taken = False
+
+    def receive(self, limit, lease_s, wait_s):
+        was_taken, self.is_taken = self.is_taken, True
+        return [] if was_taken else [Message(id="1", receipt="1", body=b'{"letter": "a"}')]
+
+    def delete(self, receipts):
+        pass
+
+
+def read_source(make):
+    source = make(Letters)
+    source.make = make
+    return SourceSpout(source, outputs=["letter"])
+
+
+def read_queue(make):
+    return LeasedSpout(make(LetterQueue), outputs=["letter"])
+
+
+@pytest.mark.parametrize("make", [with_methods, with_values])
+@pytest.mark.parametrize("read", [read_source, read_queue])
+def test_a_custom_connector_may_have_any_private_name(read, make):
+    WRITTEN.clear()
+    builder = TopologyBuilder("job")
+    builder.set_spout("letters", read(make))
+    builder.set_bolt("keep", Keep()).shuffle_grouping("letters")
+    with LocalCluster() as cluster:
+        running = cluster.submit(builder.create_topology())
+        running.wait_until(lambda statistics: WRITTEN, 60)
+        assert not running.errors()
+    assert WRITTEN == [("a",)]
 
 
 class Host:

@@ -12,7 +12,7 @@ from itertools import islice, takewhile
 from math import inf
 from operator import itemgetter
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, override
 from uuid import UUID
 
 from rainband import EventTime, UsageError, Wakeup
@@ -24,7 +24,8 @@ from rainband.formats.fields import Decoded
 from rainband.formats.json.embedded import has_json_text
 from rainband.formats.script_types import find_json_fields
 from rainband.messaging.json_text import JsonText
-from rainband.sources.contract import Block, Reader, Source, SourceContext
+from rainband.sources.built_in import BuiltInSource
+from rainband.sources.contract import Block, Reader, SourceContext
 from rainband.sources.spout import Model, SourceSpout
 from rainband.topology.traits.divisions import ONE_PARTITION
 from rainband.topology.traits.source_traits import SourceTraits
@@ -86,7 +87,7 @@ class SqlSpout(SourceSpout[Model]):
 
 
 @dataclass
-class QuerySource(Source):
+class QuerySource(BuiltInSource):
     """One task reads."""
 
     query: str | Select[Any]
@@ -112,6 +113,7 @@ class QuerySource(Source):
         place = place_of(self.url, self.secret)
         return {"system": "a database", **place, "table": tables, "growing column": self.growing[:1] or ["none"]}
 
+    @override
     def _describe_source(self) -> SourceTraits:
         """A bounded run counts its rows, and does not keep the last value of `growing`."""
         return replace(super()._describe_source(), resumes_bounded_runs=self.ends, is_static=self.ends)

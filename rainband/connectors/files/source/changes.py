@@ -27,7 +27,8 @@ from rainband.connectors.files.source.source import FOLLOW_S, LISTED_PER_S, REMO
 from rainband.connectors.files.source.text import BLOCK_BYTES
 from rainband.core.pattern_index import PatternIndex
 from rainband.formats.fields import Decoded
-from rainband.sources.contract import Block, Damaged, Reader, Source, SourceContext
+from rainband.sources.built_in import BuiltInSource
+from rainband.sources.contract import Block, Damaged, Reader, SourceContext
 from rainband.sources.deletions import DELETE
 from rainband.sources.partitions import ListingPace
 from rainband.topology.traits.divisions import ONE_PARTITION
@@ -49,7 +50,7 @@ class Change(NamedTuple):
     op: str
 
 
-class FileChanges(Source):
+class FileChanges(BuiltInSource):
     """`find` gives the files. Rows have the decoder's fields, and then those of CHANGE_FIELDS that it lacks."""
 
     _division = ONE_PARTITION

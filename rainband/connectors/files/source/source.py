@@ -13,7 +13,7 @@ from datetime import UTC, datetime
 from functools import partial
 from itertools import takewhile
 from math import inf
-from typing import Any
+from typing import Any, override
 from zlib import crc32
 
 from rainband import UsageError
@@ -45,7 +45,8 @@ from rainband.formats.decoding import Decoder
 from rainband.formats.fields import Decoded
 from rainband.formats.json.items import splitter_of
 from rainband.runtime.compatibility.source_changes import find_each_changes, make_item_mark
-from rainband.sources.contract import Block, Damaged, PartlyListed, Reader, Source, SourceContext
+from rainband.sources.built_in import BuiltInSource
+from rainband.sources.contract import Block, Damaged, PartlyListed, Reader, SourceContext
 from rainband.topology.traits.divisions import FOLLOWED, MIXES, ONE_PARTITION
 from rainband.topology.traits.source_traits import SourceTraits
 
@@ -114,7 +115,7 @@ def with_path(block: Block, path: str) -> Block:
     return replace(block, decoder=decode, layout=None)
 
 
-class FileSource(Source):
+class FileSource(BuiltInSource):
     """`find` gives the files, and `shown` names them for people. `settle_s` is that of FileSpout."""
 
     sequential = _takes_each = True
@@ -157,6 +158,7 @@ class FileSource(Source):
     def may_rotate(self) -> bool:
         return self.is_followed and not self.blocking
 
+    @override
     def _describe_source(self) -> SourceTraits:
         division = MIXES if self.ends else FOLLOWED
         traits = replace(super()._describe_source(), is_static=self.ends and self.replays)

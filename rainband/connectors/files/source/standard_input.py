@@ -8,7 +8,7 @@ import select
 from dataclasses import replace
 from functools import cache
 from itertools import islice
-from typing import IO, Any, cast
+from typing import IO, Any, cast, override
 
 from rainband import UsageError
 from rainband.connectors.files.source.decompression import PIECE, Content
@@ -16,7 +16,8 @@ from rainband.connectors.files.source.source import Records, decode_text_again, 
 from rainband.connectors.files.source.text import BLOCK_BYTES, TextOptions, TextRecords
 from rainband.formats.fields import Decoded
 from rainband.formats.splitting import JsonSplitter
-from rainband.sources.contract import Block, Reader, Source, SourceContext
+from rainband.sources.built_in import BuiltInSource
+from rainband.sources.contract import Block, Reader, SourceContext
 from rainband.topology.traits.divisions import ONE_PARTITION
 from rainband.topology.traits.source_traits import SourceTraits
 
@@ -58,7 +59,7 @@ class Pipe(io.RawIOBase):
 pipe = cache(Pipe)
 
 
-class StandardInput(Source):
+class StandardInput(BuiltInSource):
     """`process` is the id of the process whose input is meant."""
 
     ends = _takes_each = True
@@ -69,6 +70,7 @@ class StandardInput(Source):
         self.process = process
         self.options = options
 
+    @override
     def _describe_source(self) -> SourceTraits:
         return replace(super()._describe_source(), has_only_new_rows=True)
 

@@ -105,6 +105,7 @@ class WebhookSource(MessageSource):
     delivery_guarantee = "each row counts at least once, if its sender repeats a request until the response is 2xx"
     _division = ONE_PARTITION
 
+    @override
     def _describe_source(self) -> SourceTraits:
         # A sender either gives up, or repeats its bad request instead of sending a good one.
         return replace(super()._describe_source(), keeps_backlog=False, needs_prompt_acks=True)
@@ -124,6 +125,7 @@ class WebhookSource(MessageSource):
         decoder = self.context.decoder
         return decode_csv(records, decoder.format, decoder) if type(decoder.format) is Csv else decoder.decode(records)
 
+    @override
     def _split_letter(self, raw: Any) -> list[Any]:
         decoder = self.context.decoder
         records = records_of(raw, decoder.format, decoder.fields) if isinstance(raw, bytes) else []

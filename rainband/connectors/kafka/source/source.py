@@ -28,7 +28,8 @@ from rainband.errors.extras import missing_extra
 from rainband.formats.fields import Decoded
 from rainband.runtime.compatibility.source_changes import start_text
 from rainband.sources.abilities import ReaderAbility
-from rainband.sources.contract import Block, Reader, Source, SourceContext
+from rainband.sources.built_in import BuiltInSource
+from rainband.sources.contract import Block, Reader, SourceContext
 from rainband.sources.items import limit_messages
 from rainband.topology.traits.divisions import DIVIDES
 from rainband.topology.traits.source_traits import SourceTraits
@@ -55,7 +56,7 @@ class Position(NamedTuple):
     epoch: int = -1
 
 
-class KafkaSource(Source):
+class KafkaSource(BuiltInSource):
     """A partition is "TOPIC-NUMBER", and its position a `Position`, as a plain tuple."""
 
     follow_s = 0.1  # it only looks at what the watcher has found
@@ -88,6 +89,7 @@ class KafkaSource(Source):
         pattern = self.wanted.pattern.pattern if self.wanted.pattern is not None else ""
         return {"system": "Kafka", "topic": self.wanted.topics, "pattern": pattern, "server": servers}
 
+    @override
     def _describe_source(self) -> SourceTraits:
         confirms_rows = bool(self.group) and self.wanted.start == COMMITTED
         start = start_text(self.wanted.start)
@@ -99,6 +101,7 @@ class KafkaSource(Source):
             division=self._division,
         )
 
+    @override
     def _topic_of(self, partition: str) -> str:
         return topic_and_number(partition)[0]
 

@@ -8,7 +8,7 @@ from dataclasses import replace
 from datetime import datetime
 from math import inf
 from operator import attrgetter
-from typing import Any, ClassVar
+from typing import Any, ClassVar, override
 
 from rainband import EventTime, UsageError
 from rainband.connectors.kinesis.connection import THROTTLED, KinesisError, KinesisStream, wall_time
@@ -93,6 +93,7 @@ class KinesisSource(MessageSource):
         self.poll_s = poll_s
         self.keep_misplaced = keep_misplaced
 
+    @override
     def _describe_source(self) -> SourceTraits:
         """The position at which a bounded run leaves a shard marks it as ended."""
         traits = super()._describe_source()

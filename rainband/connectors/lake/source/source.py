@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
-from typing import Any
+from typing import Any, override
 
 from rainband import UsageError
 from rainband.connectors.files.source.binary_formats import make_arrow_block
@@ -50,6 +50,7 @@ class LakeSource(SnapshotSource):
         """Whether it reads on after its first version."""
         return self.catches_up or not self.ends
 
+    @override
     def _describe_source(self) -> SourceTraits:
         traits = replace(super()._describe_source(), catches_up=self.catches_up, is_static=not self.reads_commits)
         if traits.start or self.as_of is None:

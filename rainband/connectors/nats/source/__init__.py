@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from itertools import combinations
 from math import inf
-from typing import Any, ClassVar
+from typing import Any, ClassVar, override
 
 from rainband import EventTime, UsageError
 from rainband.connectors.addresses import Address, checked_names
@@ -89,10 +89,12 @@ class NatsSource(MessageSource):
     blocking = True
     _former: Sequence[tuple[str, Any]] = ()  # the filters that only earlier deploys have read, each with its position
 
+    @override
     def _describe_source(self) -> SourceTraits:
         division = DIVIDES if len(self.subjects) > 1 else ONE_PARTITION
         return replace(super()._describe_source(), start=start_text(self.begin), has_broker=True, division=division)
 
+    @override
     def _topic_of(self, partition: str) -> str:
         return partition
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 from collections import deque
 from collections.abc import Callable, Sequence
-from typing import Any
+from typing import Any, override
 
 from rainband import UsageError
 from rainband.connectors.addresses import Address
@@ -13,6 +13,7 @@ from rainband.connectors.pulsar.schemas import make_converter
 from rainband.connectors.pulsar.source.deliveries import Deliveries, Receipt
 from rainband.connectors.pulsar.source.session import Session, Subscription
 from rainband.formats import Json
+from rainband.sources.abilities import QueueAbility
 from rainband.sources.contract import SourceContext
 from rainband.sources.leased.queue import NO_METADATA, LeasedQueue, Message
 from rainband.topology.traits.divisions import DIVIDES, QUEUE
@@ -34,7 +35,7 @@ SKIPPED = (
 )
 
 
-class PulsarQueue(LeasedQueue):
+class PulsarQueue(LeasedQueue, QueueAbility):
     """`lock` guards `deliveries`. `connecting` is held while `session` is being replaced."""
 
     expires = False
@@ -46,15 +47,18 @@ class PulsarQueue(LeasedQueue):
         self.keeps_order = keeps_order
         self.batch_max = min(BATCH_MAX, (in_flight + 1) // 2)  # so `receive` is always asked for a whole batch
 
+    @override
     def _choose_division(self) -> str:
         """Only an exclusive subscription always gives a key's messages to one task."""
         return DIVIDES if self.subscription.kind == "exclusive" else QUEUE
 
+    @override
     def _describe_start(self) -> str:
         """Leave out "earliest", or a change of `start` would advise --drop-state, which moves no subscription."""
         return "latest" if self.subscription.start == "latest" else ""
 
-    def _has_empty_share(self) -> bool:
+    @override
+    def _serves_only_others(self) -> bool:
         session = self.session
         return session is not None and not session.partitions
 
@@ -121,6 +125,7 @@ class PulsarQueue(LeasedQueue):
     def close(self) -> None:
         self._disconnect(is_broken=False)
 
+    @override
     def _take_notice(self) -> str:
         if self.deliveries.skipped:
             self.deliveries.skipped = 0
