@@ -71,8 +71,13 @@ def test_seeds_that_failed_once_and_guards_run_in_every_turn():
         ("integration/test_kafka_sink.py", "rainband/connectors/redis/source.py", 1),
     ],
 )
-def test_a_change_since_the_release_brings_its_tests_into_every_turn(path, changed, turns):
+def test_a_recent_change_brings_its_tests_into_every_turn(path, changed, turns):
     assert count_turns(list_cases(path, "slow")[:12], changed=frozenset([changed])) == {turns}
+
+
+def test_connectors_take_turns_if_many_have_changed_together():
+    changed = frozenset(f"rainband/connectors/{name}/source.py" for name in ("kafka", "mqtt", "nats", "redis", "sqs"))
+    assert count_turns(list_cases("tests/integration/connectors/test_redis.py", "slow"), changed=changed) == {1}
 
 
 def test_the_cases_of_a_large_catalogue_take_turns_although_its_file_has_changed():

@@ -3,8 +3,6 @@
 import subprocess
 from pathlib import Path
 
-from kit.releases import RELEASES
-
 ROOT = Path(__file__).parents[2]
 SEEDS = (
     "tests/simulation/test_simulation.py::test_seeds_that_failed_once",
@@ -51,6 +49,7 @@ CORE = (
     "tests/stores/test_cassandra.py::test_kills_and_deploys",
     "tests/stores/test_mongodb.py::test_each_row_once_although_workers_and_server_die",
 )
+CHANGED_CONNECTORS_MAX = 4  # more than this share a change, and all their tests would double the time of CI
 # The path of a connector's test has the name of its folder, or one of these.
 OTHER_NAMES = {
     "database": ("sql_sink", "sqlite"),
@@ -66,13 +65,16 @@ def is_core(item):
 
 
 def list_changed_files():
-    """Return the paths of the files that were added or edited since the last release. A move is no edit."""
-    compare = ["git", "diff", "--name-only", "--find-renames=100%", "-l0", "--diff-filter=AM", RELEASES[-1]]
+    """Return the paths of the files that were added or edited since the previous turn began. A move is no edit."""
+    turns = subprocess.check_output(["git", "log", "-2", "--format=%H", "--", "tests/turn.txt"], cwd=ROOT, text=True)
+    compare = ["git", "diff", "--name-only", "--find-renames=100%", "-l0", "--diff-filter=AM", turns.split()[-1]]
     return frozenset(subprocess.check_output(compare, cwd=ROOT, text=True).splitlines())
 
 
 def is_affected(path, changed):
-    """Whether the test file at `path` is among the `changed` files, or tests a connector that has one of them."""
+    """Whether the test file at `path` is among the `changed` files, or tests one of a few connectors that have any."""
     connectors = {Path(name).parts[2] for name in changed if name.startswith("rainband/connectors/")}
+    if len(connectors) > CHANGED_CONNECTORS_MAX:
+        return path in changed
     names = [name for folder in connectors for name in (folder, *OTHER_NAMES.get(folder, ()))]
     return path in changed or any(f"/{name}/" in path or f"/test_{name}" in path for name in names)
