@@ -291,6 +291,22 @@ def test_a_session_is_remembered_for_one_gap(tmp_path, cluster, monkeypatch, con
     assert +Counter(remembered) == {'["z"]': 1}
 
 
+def test_the_restore_sets_timers_to_forget_the_closed_sessions_of_an_earlier_release(tmp_path, cluster, monkeypatch):
+    topology = topology_of(table(tmp_path, "a", [], delay_s=0, follow=True) + SESSIONS)
+    with monkeypatch.context() as patch:  # releases before 0.15.0 had neither the mark nor the timers
+        patch.setattr("rainband.sql.running.operators.sessions.IN_MAP", b"")
+        patch.setattr(SessionOperator, "_forget_later", lambda operator, groups: None)
+        cluster.submit(topology)
+        for number, (key, second) in enumerate([("x", 0), ("y", 100)]):
+            append(tmp_path / "a.jsonl", [{"id": number, "k": key, "t": moment(second)}])
+            cluster.advance(2)
+    forgotten, forget = [], SessionOperator._forget
+    monkeypatch.setattr(SessionOperator, "_forget", lambda *arguments: forgotten.append(forget(*arguments)))
+    running = cluster.submit(topology, replace=True)
+    cluster.advance(2)
+    assert (len(forgotten), running.errors()) == (1, ())
+
+
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("kind", ["INNER", "FULL", "ANTI"])
 def test_a_join_with_a_time_bound_releases_only_the_keys_that_are_due(tmp_path, cluster, low_limits, kind, seed):
