@@ -66,7 +66,7 @@ class QueueContract:
             return (1000,)
 
         rows = [(number,) for number in range(30)]
-        check_source(service.spout(name, of=Item, lease_s=3), rows, bad=1, secrets=SECRETS, add_row=add_row)
+        check_source(service.spout(name, of=Item), rows, bad=1, secrets=SECRETS, add_row=add_row)
 
     @both_kinds
     @pytest.mark.timeout(2 * WAIT_S)  # so that a wait fails first, and names the missing messages
