@@ -28,7 +28,7 @@ pytestmark = [pytest.mark.usefixtures("without_pandas"), pytest.mark.timeout(600
 
 
 class Shop:
-    """The job in `upgraded/tickets.py`, its DRPC server and a client."""
+    """The job in `upgraded/calls/tickets.py`, its DRPC server and a client."""
 
     def __init__(self, folder, arena, stack):
         self.folder = folder
@@ -41,7 +41,7 @@ class Shop:
         self.server = None
         stack.callback(self.stop_server)
         (folder / "code").mkdir()
-        shutil.copy(Path(__file__).with_name("upgraded") / "tickets.py", folder / "code")
+        shutil.copy(Path(__file__).with_name("upgraded") / "calls" / "tickets.py", folder / "code")
         (folder / "payments.jsonl").touch()
         (folder / "visits.jsonl").write_text("".join(f'{{"show": "opera", "at": {at}}}\n' for at in (1, 20, 21)))
 

@@ -38,7 +38,7 @@ def test_the_examples_of_the_previous_release_load(previous_release, tmp_path):
     files = [*examples.glob("*.py"), *examples.glob("*.sql"), examples / "javascript" / "words.py"]
     jobs = {str(file): ARGUMENTS.get(file.stem, []) for file in files}
     # Few examples have a model.
-    for file in ROOT.glob("tests/faults/upgraded/*.py"):
+    for file in ROOT.glob("tests/faults/upgraded/**/*.py"):
         jobs[str(file)] = ARGUMENTS.get(file.stem, ["/rows.jsonl", "/out", "true"])
     script = [sys.executable, SCRIPT]
     subprocess.run([*previous_release.prefix, *script, "pack", tmp_path, json.dumps(jobs)], cwd=tmp_path, check=True)
